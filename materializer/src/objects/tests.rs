@@ -254,6 +254,18 @@ fn conditions_see_the_plans_in_flight() {
 }
 
 #[test]
+fn tags_replace_only_those_that_were_seen() {
+    let mut rig = Rig::new();
+    rig.put("k", "1");
+    for (seen, outcome) in [("", Ok(())), ("", Err(Code::NotFound)), ("a=1", Ok(()))] {
+        let (version, tags) = (None, "a=1".into());
+        let mut tag = request("k", Change::Tag(v1::TagObject { version, tags }));
+        tag.condition.get_or_insert_default().if_tags = Some(seen.into());
+        assert_eq!(rig.change(tag).map(drop), outcome);
+    }
+}
+
+#[test]
 fn a_deletion_adds_no_marker_unless_its_condition_holds() {
     let mut rig = Rig::new();
     rig.set_versioning(objects::ENABLED);

@@ -5,6 +5,7 @@ mod locks;
 mod messages;
 mod mirrors;
 mod policies;
+mod races;
 mod streams;
 mod uploads;
 pub(crate) mod wire;

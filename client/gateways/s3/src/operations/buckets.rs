@@ -164,10 +164,8 @@ impl Visit {
         while is_truncated {
             let listed = self.list(&uploads, None).await?;
             is_truncated = listed.is_truncated;
-            if !listed.objects.is_empty() {
-                Box::pin(self.check_removable(name)).await?;
-            }
             for upload in listed.objects {
+                Box::pin(self.check_removable(name)).await?;
                 let abort = Change::AbortUpload(v1::AbortUpload {
                     upload: upload.order,
                 });
@@ -180,7 +178,7 @@ impl Visit {
         let at = self.address(name, "")?.bucket;
         match Box::pin(fs.remove(&at, false)).await {
             Ok(removed) => self.saw(removed.lsn),
-            Err(refusal) if matches!(refusal.code(), Code::NotEmpty | Code::Conflict) => {
+            Err(refusal) if refusal.code() == Code::NotEmpty => {
                 return Err(self.missing(name, not_empty()).await);
             }
             Err(refusal) => return Err(refused(refusal)),

@@ -33,17 +33,24 @@ struct Source {
 
 impl Source {
     fn is(&self, to: &ObjectAddress) -> bool {
-        self.at.bucket == to.bucket && self.at.key == to.key && self.version.is_none()
+        self.has_key_of(to) && self.version.is_none()
     }
 
-    /// A copy onto itself must not bring back what a put has replaced since it was found.
+    fn has_key_of(&self, to: &ObjectAddress) -> bool {
+        self.at.bucket == to.bucket && self.at.key == to.key
+    }
+
+    /// A copy onto itself must not bring back the bytes or tags that were replaced since it was found.
     fn guard(
         &self,
         to: &ObjectAddress,
         found: &Found,
         asked: Option<v1::ObjectCondition>,
     ) -> Option<v1::ObjectCondition> {
-        if !self.is(to) {
+        let is_only_version = self.has_key_of(to)
+            && self.version == Some(0)
+            && found.page.versioning() == v1::Versioning::Off;
+        if !self.is(to) && !is_only_version {
             return asked;
         }
         let mut condition = asked.unwrap_or_else(|| v1::ObjectCondition {
@@ -51,6 +58,7 @@ impl Source {
             ..v1::ObjectCondition::default()
         });
         condition.if_order = Some(found.object.order);
+        condition.if_tags = Some(found.info.tags.clone());
         Some(condition)
     }
 }
@@ -293,7 +301,7 @@ impl Visit {
         for _ in 0..ATTEMPTS_MAX {
             let found = self.find_source(&source, None).await?;
             // If the source has not changed, the target is what the last attempt lacked.
-            let now = (found.object.order, found.info.etag.clone());
+            let now = (found.object.order, found.info.clone());
             if before.replace(now.clone()) == Some(now) {
                 return Err(self.missing(&input.bucket, no_such_key()).await);
             }

@@ -67,6 +67,7 @@ impl Visit {
         value: Option<Bytes>,
     ) -> Answer<T> {
         let (before, name) = (self.setting(bucket, name).await?, Bytes::from(name));
+        let is_removal = value.is_none();
         let (set, remove) = match value {
             Some(value) => (vec![v1::Xattr { name, value }], Vec::new()),
             None if before.is_some() => (Vec::new(), vec![name]),
@@ -75,7 +76,13 @@ impl Visit {
         let (fs, at) = (self.fs()?, self.address(bucket, "")?.bucket);
         let changed = Box::pin(fs.set_xattrs(&at, set, remove)).await;
         self.gateway.known_rules.forget(bucket);
-        self.saw(changed.map_err(refused)?.lsn);
+        match changed {
+            // Another request has removed the setting, or the bucket.
+            Err(refusal) if is_removal && refusal.code() == dfs_wire::Code::NotFound => {
+                drop(self.bucket(bucket).await?)
+            }
+            changed => self.saw(changed.map_err(refused)?.lsn),
+        }
         Ok(S3Response::new(T::default()))
     }
 

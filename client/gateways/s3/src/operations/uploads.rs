@@ -411,9 +411,10 @@ impl Visit {
     async fn joined_before(
         &self,
         at: &ObjectAddress,
-        id: &str,
+        input: &dto::CompleteMultipartUploadInput,
         etag: &str,
     ) -> S3Result<(v1::ObjectDetails, Option<String>)> {
+        let id = &input.upload_id;
         let found = match self.find(at, None, None).await {
             Err(failure) if failure.status_code().is_some_and(|it| it.is_server_error()) => {
                 return Err(failure);
@@ -428,8 +429,8 @@ impl Visit {
         }
         self.find_upload(at, id, 0, 0).await?;
         Err(match found {
-            Err(_) => no_such_key(),
-            Ok(_) => error(
+            Err(_) if input.if_match.is_some() => no_such_key(),
+            _ => error(
                 S3ErrorCode::InvalidPart,
                 "A part was replaced while the upload was completed.",
             ),
@@ -447,7 +448,7 @@ impl Visit {
         let joined = Box::pin(self.join(&at, &mut input, named)).await?;
         let (details, version_id) = match joined {
             Some(joined) => joined,
-            None => Box::pin(self.joined_before(&at, &input.upload_id, &text)).await?,
+            None => Box::pin(self.joined_before(&at, &input, &text)).await?,
         };
         let checksum = details.checksum.as_ref();
         let output = dto::CompleteMultipartUploadOutput {

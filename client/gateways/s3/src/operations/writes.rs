@@ -161,10 +161,9 @@ impl Visit {
         let version = version_of(object.version_id.as_deref())?;
         let condition = v1::ObjectCondition {
             if_match: object.e_tag.as_ref().map(|it| it.value().to_owned()),
-            if_none_match: None,
-            if_order: None,
             if_size: object.size.map(i64::cast_unsigned),
             if_mtime_s: object.last_modified_time.as_ref().map(details::seconds_of),
+            ..v1::ObjectCondition::default()
         };
         let condition = Some(condition).filter(|it| *it != v1::ObjectCondition::default());
         let (at, delete) = (
@@ -278,21 +277,29 @@ impl Visit {
         tags: Bytes,
     ) -> S3Result<Option<String>> {
         let (at, version) = (self.address(bucket, key)?, version_of(version)?);
+        // A policy has allowed this only for the tags that it has seen.
+        let condition = self.judged_tags.get().map(|judged| v1::ObjectCondition {
+            if_tags: Some(judged.clone()),
+            ..v1::ObjectCondition::default()
+        });
         match self
             .change(
                 &at,
                 Change::Tag(v1::TagObject { version, tags }),
-                None,
+                condition,
                 None,
             )
             .await?
         {
             Some(done) => Ok(done.is_versioned.then(|| version_text(done.number))),
-            None => Err(self
-                .find(&at, version, None)
-                .await
-                .err()
-                .unwrap_or_else(no_such_key)),
+            None => Err(match self.find(&at, version, None).await {
+                Err(missing) if *missing.code() != S3ErrorCode::AccessDenied => missing,
+                _ if self.judged_tags.get().is_some() => error(
+                    S3ErrorCode::SlowDown,
+                    "The tags have changed since the policy has seen them.",
+                ),
+                found => found.err().unwrap_or_else(no_such_key),
+            }),
         }
     }
 

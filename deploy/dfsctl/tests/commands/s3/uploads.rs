@@ -58,34 +58,3 @@ fn uploads_end_only_with_their_bucket() {
     system.steps("rm /my-bucket/link");
     s3.ok("DELETE /my-bucket", "");
 }
-
-#[test]
-fn a_copy_onto_itself_brings_back_no_replaced_bytes() {
-    let (_system, s3) = Client::up();
-    s3.ok("PUT /my-bucket/k", "first");
-    let onto_itself = [
-        ("x-amz-copy-source", "/my-bucket/k"),
-        ("x-amz-metadata-directive", "REPLACE"),
-    ];
-    for text in (0..20).map(|round| round.to_string()) {
-        std::thread::scope(|scope| {
-            scope.spawn(|| assert_eq!(s3.with("PUT /my-bucket/k", &onto_itself, "").status, 200));
-            s3.ok("PUT /my-bucket/k", &text);
-        });
-        assert_eq!(s3.ok("GET /my-bucket/k", "").text(), text);
-    }
-
-    s3.ok("PUT /my-bucket?versioning=", super::VERSIONS_ON);
-    let if_any = [
-        ("if-match", "*"),
-        onto_itself[0],
-        ("x-amz-storage-class", "STANDARD"),
-    ];
-    for text in (0..20).map(|round| round.to_string()) {
-        std::thread::scope(|scope| {
-            scope.spawn(|| assert_eq!(s3.with("PUT /my-bucket/k", &if_any, "").status, 200));
-            s3.with("PUT /my-bucket/k", &[("x-amz-meta-n", &text)], "same");
-        });
-        assert_eq!(s3.ok("HEAD /my-bucket/k", "").header("x-amz-meta-n"), text);
-    }
-}

@@ -114,7 +114,7 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::ChangeObject) -> Result<Planned
     let done = match change {
         Change::Put(put) => versions::put(&mut edit, op, put)?,
         Change::Delete(delete) => versions::delete(&mut edit, op, delete.version)?,
-        Change::Tag(tag) => versions::tag(&mut edit, tag)?,
+        Change::Tag(tag) => versions::tag(&mut edit, op, tag)?,
         Change::Lock(lock) => locks::change(&mut edit, lock)?,
         Change::BeginUpload(begin) => uploads::begin(&mut edit, begin)?,
         Change::PutPart(part) => uploads::put_part(&mut edit, op, part)?,

@@ -180,9 +180,10 @@ fn check(edit: &Edit<'_, '_>, op: &v1::ChangeObject, found: &Version) -> Result<
         return Err(edit.refuse(Code::NotFound, "it was replaced"));
     }
     let etags = [&condition.if_match, &condition.if_none_match];
-    if etags.into_iter().flatten().any(|etag| etag != "*") {
+    if condition.if_tags.is_some() || etags.into_iter().flatten().any(|etag| etag != "*") {
         edit.bucket.need_read(&found.spot)?;
     }
+    check_tags(edit, op, found)?;
     let matches = |etag: &String| etag == "*" || *etag == found.info.etag;
     if condition.if_none_match.as_ref().is_some_and(matches) {
         return Err(edit.refuse(Code::Exists, "it already exists"));
@@ -196,6 +197,19 @@ fn check(edit: &Edit<'_, '_>, op: &v1::ChangeObject, found: &Version) -> Result<
     match holds {
         true => Ok(()),
         false => Err(edit.refuse(Code::Conflict, "it does not meet the condition")),
+    }
+}
+
+fn check_tags(
+    edit: &Edit<'_, '_>,
+    op: &v1::ChangeObject,
+    found: &Version,
+) -> Result<(), Unplanned> {
+    match op.condition.as_ref().and_then(|it| it.if_tags.as_ref()) {
+        Some(tags) if *tags != found.info.tags => {
+            Err(edit.refuse(Code::NotFound, "its tags have changed"))
+        }
+        _ => Ok(()),
     }
 }
 
@@ -334,7 +348,11 @@ fn delete_version(
     Ok(done(number, found.info.is_delete_marker))
 }
 
-pub(super) fn tag(edit: &mut Edit<'_, '_>, tag: &v1::TagObject) -> Result<ObjectDone, Unplanned> {
+pub(super) fn tag(
+    edit: &mut Edit<'_, '_>,
+    op: &v1::ChangeObject,
+    tag: &v1::TagObject,
+) -> Result<ObjectDone, Unplanned> {
     let found = edit.bucket.version(edit.path, &edit.above, tag.version)?;
     let Some(found) = found.filter(|found| !found.info.is_delete_marker) else {
         return Err(edit.refuse(Code::NotFound, "there is no such object"));
@@ -342,6 +360,7 @@ pub(super) fn tag(edit: &mut Edit<'_, '_>, tag: &v1::TagObject) -> Result<Object
     if let Some(rights) = &edit.bucket.rights {
         rights.need_tags(found.spot.entry())?;
     }
+    check_tags(edit, op, &found)?;
     let info = v1::ObjectInfo {
         tags: tag.tags.clone(),
         ..objects::info_of(found.spot.entry()).unwrap_or_default()

@@ -178,9 +178,9 @@ async fn loaded(call: &Call, own: &Cluster) -> Outcome<v1::MirrorReport> {
     }
     if shown::reports(&status).any(|report| report.units_wanted > 0) {
         call.messages.note(
-"warning: files have less redundancy than in the source; with a single log unit, the setting replication becomes 1\n  \
+            "warning: files have less redundancy than in the source; with a single log unit, the setting replication becomes 1\n  \
              do: add log units, and then check it: dfsctl config get replication",
-);
+        );
     }
     let report = shown::reports(&status).max_by_key(|report| report.lsn);
     Ok(report.cloned().unwrap_or_default())
