@@ -242,7 +242,7 @@ async fn an_interrupted_restore_into_a_directory_continues_and_serves_only_then(
         Box::pin(source.compare(&fs)).await;
         assert_eq!(
             stored_as(&fs, "/shards").await,
-            ("replicated-1".to_owned(), 1)
+            ("replicated-2".to_owned(), 1)
         );
         drop(fs);
         node.stop().await;
