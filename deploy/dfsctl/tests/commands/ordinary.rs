@@ -75,6 +75,10 @@ fn read_only_trees_are_put_got_and_synced() {
     is_equal("back");
     alice.shell("chmod -R u+w t back");
     alice.ok("chmod 644 /home/put/top");
+    alice.ok("touch /home/put/top");
+    alice.ok("sync /home/put /home/copy");
+    alice.ok("diff --attributes /home/put /home/copy");
+    alice.ok("chmod 444 /home/copy/top");
     alice.ok("truncate --size 77 /home/put/top");
     alice.ok("sync /home/put /home/copy");
     alice.ok("diff --attributes /home/put /home/copy");

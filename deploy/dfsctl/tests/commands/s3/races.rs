@@ -1,7 +1,7 @@
 //! Two requests at the same time have the result of one of their orders.
 use super::wire::Client;
 
-const ROUNDS: u32 = 15;
+const ROUNDS: u32 = 20;
 const PUT: &str = "PUT /my-bucket/k";
 const ITSELF: (&str, &str) = ("x-amz-copy-source", "/my-bucket/k");
 const REPLACE: (&str, &str) = ("x-amz-metadata-directive", "REPLACE");
