@@ -163,21 +163,34 @@ impl Who<'_> {
     /// Returns the attributes of a new entry that is made from an earlier one. It belongs to the user, like a copy.
     pub(crate) fn attr_of_copy(self, directory: &EntryValue, source: &EntryValue) -> v1::Attr {
         let source = Node::from(source);
-        if self.owns(source) && self.is_in(source.attr.gid) {
-            return source.attr;
+        if self.is_in(source.attr.gid) {
+            return attr_with_owner(source, self.user.uid, source.attr.gid);
         }
         let imposed = Imposed::new_in(self, Node::from(directory), source.kind);
         imposed.copied_from(source.attr).on(source.attr)
     }
 
     /// Returns the attributes that an existing entry gets from another inode. It keeps its owner, as after a copy.
-    pub(crate) fn attr_kept(present: &EntryValue, source: &EntryValue) -> v1::Attr {
-        let (kept, source) = (Node::from(present).attr, Node::from(source).attr);
-        let is_same = (kept.uid, kept.gid) == (source.uid, source.gid);
-        v1::Attr {
-            mode: source.mode & !(if is_same { 0 } else { SET_IDS }),
-            mtime_ns: source.mtime_ns,
-            ..kept
-        }
+    /// The mode of the source was chosen for its group, so the entry also gets that group if the user may set it.
+    pub(crate) fn attr_kept(self, present: &EntryValue, source: &EntryValue) -> v1::Attr {
+        let (kept, source) = (Node::from(present), Node::from(source));
+        let gid = match self.owns(kept) && self.is_in(source.attr.gid) {
+            true => source.attr.gid,
+            false => kept.attr.gid,
+        };
+        attr_with_owner(source, kept.attr.uid, gid)
+    }
+}
+
+/// Returns the attributes of an entry for this owner and group. If they differ, a file loses set-uid and set-gid.
+/// A directory keeps these bits, because they lend no rights there.
+fn attr_with_owner(source: Node<'_>, uid: u32, gid: u32) -> v1::Attr {
+    let is_same = (uid, gid) == (source.attr.uid, source.attr.gid);
+    let keeps_bits = is_same || source.kind == v1::Kind::Directory;
+    v1::Attr {
+        mode: source.attr.mode & !(if keeps_bits { 0 } else { SET_IDS }),
+        uid,
+        gid,
+        mtime_ns: source.attr.mtime_ns,
     }
 }

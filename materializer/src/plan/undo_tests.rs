@@ -1,5 +1,6 @@
 //! Tests undo and restore with a real fold (FOLD-U1 to U9).
 mod objects;
+mod owners;
 mod settled;
 mod sliced;
 

@@ -86,8 +86,10 @@ fn change(
 ) -> Result<(), Stop> {
     let old = &subject.old.entry;
     let mut wanted = parts::with_attributes_of(present, old);
-    if Who::of(plan.context.caller).is_some() && present.inode != old.inode {
-        wanted.attr = Some(Who::attr_kept(present, old));
+    if let Some(who) = Who::of(plan.context.caller)
+        && present.inode != old.inode
+    {
+        wanted.attr = Some(who.attr_kept(present, old));
     }
     keep_history(plan, &present.xattrs, &mut wanted);
     let writes = is_regular(old) && !has_bytes_of(plan, subject.at, subject.old)?;

@@ -1,0 +1,19 @@
+//! Tests undo and restore for owners who are no administrators.
+use super::{Rig, gate, user};
+
+/// FOLD-U8: the primary group of Bob is 101, and he is also in the group 100.
+#[test]
+fn a_restore_keeps_the_group_for_a_member() {
+    let (mut rig, gate) = (Rig::new("mkdir /d 777"), gate(dfs_env::Env::real()));
+    rig.alone.caller = user(&gate, "alice");
+    rig.run("put /d/hers 4750, mkdir /d/team, chmod /d/team 2770");
+    rig.alone.caller = user(&gate, "bob");
+    let lsn = rig.run("put /d/his 640, chgrp /d/his 100").end - 1;
+    rig.run("put /d/new 600, mv /d/new /d/his, rm /d/hers, mv /d/team /d/moved");
+    for (at, mode) in [("/d/his", 0o640), ("/d/hers", 0o750), ("/d/team", 0o2770)] {
+        rig.restore(at, lsn, at).unwrap();
+        assert_eq!(rig.restore(at, lsn, at).unwrap().entries, 0, "{at}");
+        let attr = rig.tree()[at].0.attr.unwrap();
+        assert_eq!((attr.uid, attr.gid, attr.mode), (1002, 100, mode), "{at}");
+    }
+}
