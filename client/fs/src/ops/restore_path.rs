@@ -318,6 +318,8 @@ impl Restoring {
             None => Some(self.send(&self.fs, paths).await?),
             Some(_) if self.only_missing => None,
             Some(it) if it.inode == past.inode && it.lsn <= self.lsn => None,
+            // Its newer entries may be private, so `finish` opens it after their removal.
+            Some(it) if it.is_directory() && is_only_more_closed(it, past) => None,
             // Its present permissions may keep the user from changing its entries.
             Some(it) if it.is_directory() && (it.mode, &it.acl) == (past.mode, &past.acl) => None,
             Some(it) if (it.size, it.crc32c) != (past.size, past.crc32c) => {
@@ -395,6 +397,15 @@ impl Restoring {
             tasks: rest.into_iter().chain([Task::Entries(pairs)]).collect(),
         })
     }
+}
+
+/// Returns whether a directory gives others no more permissions than it did, while its owner can still list it.
+fn is_only_more_closed(present: &Entry, past: &Entry) -> bool {
+    let is_private = present.uid == past.uid && present.mode & 0o077 == 0;
+    let is_narrower = present.has_users_of(past) && present.mode & !past.mode & 0o077 == 0;
+    // The set-gid bit can decide the group of restored entries.
+    let has_same_bits = (present.mode ^ past.mode) & 0o7000 == 0;
+    (is_private || is_narrower) && has_same_bits && present.mode & 0o500 == 0o500
 }
 
 /// Returns whether an earlier restore may have made the present entry. A directory with other permissions may be unrelated.

@@ -329,4 +329,10 @@ fn an_owner_restores_a_directory_without_history() {
     alice.ok("rm -r -y /home/db");
     alice.ok("restore /home/db --at snap/s");
     assert_eq!(alice.ok("cat /home/db/f"), "kept");
+
+    let open = lsn(&alice.ok("mkdir -m 755 /home/d"));
+    alice.ok("chmod 700 /home/d");
+    alice.ok("put f /home/d/private");
+    let steps = alice.ok(&format!("restore /home/d --at {open} --dry-run"));
+    assert!(steps.starts_with("would remove /home/d/private"), "{steps}");
 }
