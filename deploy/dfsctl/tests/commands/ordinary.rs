@@ -335,4 +335,11 @@ fn an_owner_restores_a_directory_without_history() {
     alice.ok("put f /home/d/private");
     let steps = alice.ok(&format!("restore /home/d --at {open} --dry-run"));
     assert!(steps.starts_with("would remove /home/d/private"), "{steps}");
+
+    alice.ok("mkdir -p /home/q/a /home/q/b");
+    let fitting = lsn(&alice.ok("put f /home/q/a/f"));
+    alice.ok("mv /home/q/a/f /home/q/b/f");
+    alice.system.steps("quota set /home/q --bytes 6");
+    alice.ok(&format!("restore /home/q --at {fitting}"));
+    assert_eq!(alice.ok("cat /home/q/a/f"), "kept");
 }
