@@ -347,7 +347,7 @@ impl<'a> Check<'a> {
         if let Some(entry) = target.entry() {
             target.need_name()?;
             if op.recursive && entry.kind() == v1::Kind::Directory {
-                subtree::check(self.planning, self.who, target.operation(), entry)?;
+                subtree::check(self.planning, self.who, target.operation(), entry, 0)?;
             }
         }
         Ok(Permitted::at(target))

@@ -10,18 +10,21 @@ use dfs_wire::{Code, v1};
 /// The most entries that one check reads. The thread that plans needs some milliseconds for them.
 pub(super) const ENTRIES_MAX: usize = if cfg!(test) { 16 } else { 4096 };
 
+/// `waived` has the permissions that the owner of a directory does not need.
 pub(super) fn check(
     planning: Planning<'_>,
     who: Who<'_>,
     operation: Operation<'_>,
     top: &EntryValue,
+    waived: u32,
 ) -> Result<(), Unplanned> {
     let (tree, all) = (operation.path.tree, READ | WRITE | SEARCH);
     let mut left = ENTRIES_MAX;
     let mut directories = vec![(walk::show(operation.path), top.clone())];
     while let Some((shown, directory)) = directories.pop() {
         let node = Node::from(&directory);
-        if !who.may(node, all) {
+        let needed = if who.owns(node) { all & !waived } else { all };
+        if !who.may(node, needed) {
             if planning.is_empty(tree, node.inode)? {
                 continue;
             }

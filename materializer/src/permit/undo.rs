@@ -152,7 +152,7 @@ impl Who<'_> {
         directory: &EntryValue,
     ) -> Result<bool, Unplanned> {
         let (verb, path) = ("remove", &v1::Path::default());
-        match subtree::check(planning, self, Operation { verb, path }, directory) {
+        match subtree::check(planning, self, Operation { verb, path }, directory, WRITE) {
             Err(Unplanned::Refused(it)) if matches!(it.code(), Code::Denied | Code::NotEmpty) => {
                 Ok(false)
             }

@@ -1,5 +1,5 @@
 //! Tests undo and restore for owners who are no administrators.
-use super::{Rig, gate, user};
+use super::{Rig, Undone, gate, user};
 
 /// FOLD-U8: the primary group of Bob is 101, and he is also in the group 100.
 #[test]
@@ -16,4 +16,17 @@ fn a_restore_keeps_the_group_for_a_member() {
         let attr = rig.tree()[at].0.attr.unwrap();
         assert_eq!((attr.uid, attr.gid, attr.mode), (1002, 100, mode), "{at}");
     }
+}
+
+/// FOLD-U7
+#[test]
+fn an_owner_undoes_the_return_of_a_read_only_tree() {
+    let (mut rig, gate) = (Rig::new("mkdir /d 777"), gate(dfs_env::Env::real()));
+    rig.alone.caller = user(&gate, "alice");
+    rig.run("mkdir /d/e, put /d/e/f, chmod /d/e 555");
+    rig.alone.caller = user(&gate, "root");
+    let removed = rig.run("rm-r /d/e");
+    rig.alone.caller = user(&gate, "alice");
+    assert_eq!(rig.undo(removed.clone()), [Undone]);
+    assert_eq!(rig.undo(removed.end..rig.next_lsn()), [Undone]);
 }
