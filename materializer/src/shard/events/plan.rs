@@ -248,7 +248,7 @@ fn makes_room(request: &v1::Mutate) -> bool {
     }
     matches!(
         request.op,
-        Some(Op::Remove(_) | Op::SetSettings(_) | Op::ChangeAccess(_))
+        Some(Op::Remove(_) | Op::Release(_) | Op::SetSettings(_) | Op::ChangeAccess(_))
     )
 }
 
@@ -256,6 +256,15 @@ fn makes_room(request: &v1::Mutate) -> bool {
 mod tests {
     use super::{Clocks, time_us};
     use dfs_wire::v1::{self, mutate::Op};
+
+    #[test]
+    fn a_removed_file_can_be_released_on_full_disks() {
+        let release = v1::Mutate {
+            op: Some(Op::Release(v1::Release::default())),
+            ..v1::Mutate::default()
+        };
+        assert!(super::makes_room(&release));
+    }
 
     #[test]
     fn one_clock_that_is_ahead_ends_no_lock() {
