@@ -18,8 +18,9 @@ use bytes::Bytes;
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Code, Refusal, v1};
 
-/// The maximum number of moves of one entry that are followed, because each requires a read of the log.
-pub(crate) const MOVES_MAX: usize = 64;
+/// The maximum number of moves of one entry that are followed, because each requires a read of the log. A mount
+/// looks for an open file once a second, and another machine can rename it hundreds of times in between.
+pub(crate) const MOVES_MAX: usize = 1_024;
 
 /// A name that the entry had at an LSN.
 #[derive(Clone, Debug)]

@@ -30,7 +30,12 @@ fn an_inode_is_found_again() {
             holder.stat(&below, When::Head).await.unwrap().inode,
             seen.inode
         );
-        rename(&other, "/other/one/b", "/c").await.unwrap();
+        rename(&other, "/other/one/b", "/0").await.unwrap();
+        for number in 0..64 {
+            let (from, to) = (format!("/{number}"), format!("/{}", number + 1));
+            rename(&other, &from, &to).await.unwrap();
+        }
+        rename(&other, "/64", "/c").await.unwrap();
 
         let found = holder.stat(&file, When::Head).await.unwrap();
         assert_eq!((found.inode, &found.name[..]), (seen.inode, &b"c"[..]));
