@@ -221,7 +221,8 @@ async fn recover(call: &Call, stream: &mut Stream, mut refusal: Refusal) -> Outc
     Err(refusal.into())
 }
 
-/// Deletes both ends, first the one in the cluster in use. A copy of a cluster deletes only its own.
+/// Deletes both ends. The one in the cluster in use is last, because a repeated command needs it to find the other one.
+/// A copy of a cluster deletes only its own.
 pub(super) async fn delete(call: &Call, name: &str, profile: Option<&str>) -> Outcome {
     let (fs, id) = (pins::client(call).await?, PinId::of_stream(name));
     let pin = Box::pin(fs.pin(&id)).await?.value.pin.unwrap_or_default();
@@ -250,8 +251,19 @@ pub(super) async fn delete(call: &Call, name: &str, profile: Option<&str>) -> Ou
             format!("delete {id}{ends}? All files stay, but changes that wait are not sent");
         ask::confirm(&question, call.options.yes)?;
     }
-    let lsn = Box::pin(fs.remove_pin(&id)).await?.lsn;
     let fields = json!({ "create_again": again.as_ref().and_then(Again::for_scripts) });
+    let mut deleted = Ok(());
+    if let Some(own) = own.as_ref().filter(|it| it.cluster == cluster) {
+        // A deletion that this cluster refuses must not end the stream.
+        let trial = fs.with_dry_run(true);
+        Box::pin(trial.remove_pin(&id)).await?;
+        match again {
+            Some(again) => again.note(call),
+            None => again::note_in_target(call),
+        }
+        deleted = Box::pin(delete_peer(call, own)).await;
+    }
+    let lsn = Box::pin(fs.remove_pin(&id)).await?.lsn;
     pins::changed(call, "StreamDeleted", "deleted", &id, fields, lsn)?;
     let advice = format!("Run this in the other cluster: dfsctl pin delete {id}");
     let Some(own) = &own else {
@@ -264,13 +276,7 @@ pub(super) async fn delete(call: &Call, name: &str, profile: Option<&str>) -> Ou
             "the other end stays, because this cluster is a copy, and the original may still use it\n  \
              do: if the original is gone, run this in the other cluster: dfsctl pin delete {id}"
         ));
-        return Ok(());
     }
-    match again {
-        Some(again) => again.note(call),
-        None => again::note_in_target(call),
-    }
-    let deleted = Box::pin(delete_peer(call, own)).await;
     deleted.map_err(|failure| Failure {
         what: format!("cannot delete the other end of {id}"),
         why: format!("{}: {}", failure.what, failure.why),
