@@ -222,7 +222,7 @@ impl Stream {
         let of_source = options_of(source, target, Side::Source);
         let of_target = options_of(target, source, Side::Target);
         // Most refusals then come before anything is written.
-        Box::pin(source.make_pin(&source.fs.with_dry_run(true), of_source.clone())).await?;
+        Box::pin(source.try_pin(of_source.clone())).await?;
         Box::pin(overlap::check(source, target, is_two_way, id)).await?;
         let made = Box::pin(target.make_pin(&target.fs, of_target)).await;
         made.map_err(|refusal| match refusal.code() {
@@ -578,10 +578,23 @@ impl StreamEnd {
         let id = PinId::of_stream(&self.name);
         let advice = format!(
             "See it there with dfsctl repl list. If it is for other files, choose another name. If its other cluster is gone, \
-             run there: dfsctl pin delete {id}"
+             or an interrupted command has left only that end, run there: dfsctl pin delete {id}"
         );
         let why = "the target already has a stream with this name";
         Refusal::new(Code::Exists, format!("cannot create {id}"), why).advice(advice)
+    }
+
+    /// Checks that the source can get its pin. An interrupted creation may have left it, and the stream is then paused.
+    async fn try_pin(&self, options: v1::PinOptions) -> Result<Committed, Refusal> {
+        let (trial, name) = (self.fs.with_dry_run(true), &self.name);
+        let tried = Box::pin(self.make_pin(&trial, options)).await;
+        tried.map_err(|refusal| match refusal.code() {
+            Code::Exists => refusal.advice(format!(
+                "See it in the source with dfsctl repl get {name}. If it is for other files, choose another name. If an \
+                 interrupted command has left it paused, run there, with the same flags for credentials: dfsctl repl resume {name}"
+            )),
+            _ => refusal,
+        })
     }
 
     async fn make_pin(&self, fs: &Fs, options: v1::PinOptions) -> Result<Committed, Refusal> {

@@ -164,6 +164,8 @@ fn a_mirror_outlives_its_source() {
         promoted["mirrored_lsn"].as_u64() >= Some(last),
         "{promoted}"
     );
+    let said = west.refused(11, "repl promote west -y".split(' '));
+    assert!(said.contains("do not promote another"), "{said}");
     assert!(put(&west, "third") > last);
     ok(&west, "dev down");
     ok(&west, "dev up");

@@ -268,6 +268,8 @@ fn a_second_stream_for_the_same_entries_is_refused() {
     ok(&system, "mkdir other:/demo/in other:/demo2");
     let create = |rest: &str| format!("repl create stream {rest} --paused");
     ok(&system, &create("demo /demo other:/demo"));
+    let said = system.refused(4, create("demo /demo other:/demo").split(' '));
+    assert!(said.contains("dfsctl repl resume demo"), "{said}");
     for directories in [
         "/demo other:/demo",
         "/demo/in other:/demo2",

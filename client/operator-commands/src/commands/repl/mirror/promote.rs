@@ -21,6 +21,10 @@ const HANGS: &str =
     "for a minute, a materializer has got neither an answer from the source nor a failure";
 /// `dfsctl status` shows no problem in this state, because nothing has failed.
 const END_THE_HANG: &str = "Check that each materializer can read the files with its credentials, and restart it. Otherwise stop the other cluster or its clients, and add --force";
+/// A promotion continues after its command was interrupted, and the former source may be a mirror by then.
+const MAY_BE_PROMOTED: &str = "If you have run this command here before, it has finished: do not promote another cluster. \
+    Unless the former source was demoted, keep clients away from it, and see dfsctl repl rewind --help. \
+    If you meant another cluster, name it with --profile";
 
 #[derive(clap::Args, Debug)]
 pub struct Args {
@@ -34,7 +38,13 @@ pub struct Args {
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let (own, name) = (call.connections.cluster().await?, args.name.as_str());
     let seen = history(call, &own.connector).await?;
-    let mirror = named(&seen, name)?;
+    let mirror = named(&seen, name).map_err(|failure| match seen.mirror {
+        Some(_) => failure,
+        None => Failure {
+            advice: MAY_BE_PROMOTED.to_owned(),
+            ..failure
+        },
+    })?;
     if !args.force && !mirror.is_closed {
         Box::pin(check_source_silent(call, &own, name)).await?;
     }
@@ -219,6 +229,9 @@ async fn take_back(
             return Err(unfinished());
         }
         Box::pin(serving(call, own)).await?;
+        call.messages.note(&format!(
+            "the source may still keep changes for this mirror\n  do: if dfsctl repl list shows it there, run there: dfsctl pin delete mirror/{name}"
+        ));
         if own.fs.safe_mode().await?.value.is_some() {
             call.messages.note(
                 "the cluster is in safe mode\n  do: unless its peer was promoted, accept changes again: dfsctl safemode leave",
