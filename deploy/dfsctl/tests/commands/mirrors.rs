@@ -634,6 +634,8 @@ fn a_rewind_gives_up_an_unreadable_file_only_on_request() {
     damage(&east.path("dev"), "brokenbroken");
     ok(&east, "dev up");
     let rewind = format!("repl rewind east --peer {} -y --export", address(&west));
+    let said = east.refused(4, format!("{rewind} dev --dry-run").split(' '));
+    assert!(said.contains("may be incomplete"), "{said}");
     for (flags, code) in [("one", 8), ("two --give-up-lost", 9)] {
         let ended = east.run(format!("{rewind} {flags}").split(' '));
         assert_eq!(ended.code, code, "{}", ended.stderr);

@@ -44,6 +44,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     Box::pin(check_security(&own, &peer, last_lsn)).await?;
     let fork = Box::pin(last_common_lsn(call, &own.fs, &peer)).await?;
     Box::pin(note_lost_pins(call, &own.fs, &peer)).await?;
+    check_new_directory(dir)?;
     let records = figures::count(last_lsn.saturating_sub(fork), "record", "records");
     if call.options.dry_run {
         let done = format!("would have exported {records} after lsn {fork}, and ");
@@ -61,6 +62,9 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let made = DirBuilder::new().mode(0o700).create(dir);
     made.map_err(|e| Failure::local("create", dir, &e))?;
     let lsn = Box::pin(own.fs.set_safe_mode(true)).await?.lsn;
+    call.messages.note(
+        "the cluster is in safe mode now. If this command is interrupted, it stays so, and the export may be incomplete",
+    );
     let export = Export {
         call,
         fs: &own.fs,
@@ -89,6 +93,23 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     args.mirror.report(call, "MirrorRewound", fork, &done)?;
     call.messages.note("running clients still remember the records that were given up\n  do: restart the gateways and mounts of this cluster");
     Ok(())
+}
+
+/// Refuses an existing directory, also in a dry run. An interrupted export looks like a complete one, so the advice warns.
+fn check_new_directory(dir: &Path) -> Outcome {
+    if dir.symlink_metadata().is_err() {
+        return Ok(());
+    }
+    let advice = "Name a new directory with --export. If an interrupted rewind has left this one, its files may be \
+                  incomplete, and the cluster may be in safe mode";
+    Err(Failure {
+        advice: advice.to_owned(),
+        ..Failure::local(
+            "create",
+            dir,
+            &io::Error::from(io::ErrorKind::AlreadyExists),
+        )
+    })
 }
 
 async fn last_common_lsn(call: &Call, own: &Fs, peer: &Peer) -> Outcome<u64> {
