@@ -161,6 +161,13 @@ impl Sought for Affected<'_> {
         insert(&mut file.groups, group);
     }
 
+    /// Sets the numbers too, so that older clients list the file as unreadable.
+    fn note_missing_patch(&self, file: &mut v1::FoundFile) {
+        (file.intact, file.wanted, file.to_read) = (0, 1, 1);
+        file.extents = file.extents.saturating_add(1);
+        file.lacks_patch = true;
+    }
+
     fn may_exist(&self) -> bool {
         !self.groups.is_empty()
     }

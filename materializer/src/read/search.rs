@@ -12,6 +12,7 @@ use crate::state::walk::{self, Names, Operation, store_failed};
 use crate::state::{ExtentKey, content, keys};
 use crate::view::ViewError;
 use bytes::Bytes;
+use dfs_wire::contents::patched;
 use dfs_wire::{Refusal, v1};
 use prost::Message;
 
@@ -29,7 +30,10 @@ pub(crate) trait Sought {
     /// not 0 in the end.
     fn note(&self, id: ExtentKey, group: u64, file: &mut v1::FoundFile);
 
-    /// Returns false if no extent can matter. Then no file is read.
+    /// Does the same for a reference to a patch that the entry of the file lacks (FOLD-W6).
+    fn note_missing_patch(&self, _file: &mut v1::FoundFile) {}
+
+    /// Returns false if no extent can matter. Then only a deep search reads directories.
     fn may_exist(&self) -> bool;
 }
 
@@ -61,7 +65,7 @@ pub(crate) fn search(
     };
     let located = walk::locate(&at, operation)?;
     let top = located.entry.ok_or_else(|| operation.not_found())?;
-    if !sought.may_exist() {
+    if top.value.kind() == v1::Kind::Directory && !request.is_deep && !sought.may_exist() {
         return Ok(v1::Found::default());
     }
     let cursor = request.from.clone().unwrap_or_default();
@@ -85,6 +89,7 @@ pub(crate) fn search(
         _ => search.file(located.parent, &located.name, top),
     };
     searched.map_err(store_failed)?;
+    search.found.is_deep = request.is_deep;
     Ok(search.found)
 }
 
@@ -202,7 +207,7 @@ impl Search<'_> {
             return Ok(());
         };
         if row.value.chunked_extents == 0 {
-            self.note(&whole.extents, &mut file)?;
+            self.note(0, &whole.extents, whole.patches(), &mut file)?;
         }
         while row.value.chunked_extents > 0 && offset < whole.size {
             let asked = v1::ContentPart {
@@ -212,7 +217,7 @@ impl Search<'_> {
             };
             let part = self.at.content_part(self.tree, &row.value, &asked)?;
             self.work += SEEK_WORK;
-            self.note(&part.extents, &mut file)?;
+            self.note(part.offset, &part.extents, whole.patches(), &mut file)?;
             let end = part.offset + content::length(&part.extents);
             if end <= offset {
                 let what = format!("inode {} lacks chunk rows", row.value.inode);
@@ -240,15 +245,23 @@ impl Search<'_> {
         Ok(())
     }
 
+    /// Judges the extents that begin at this offset of a file.
     fn note(
         &mut self,
+        mut offset: u64,
         extents: &[v1::ExtentRef],
+        patches: &[v1::Patch],
         file: &mut v1::FoundFile,
     ) -> Result<(), ViewError> {
         self.work += extents.len();
         for extent in extents {
+            let start = offset;
+            offset += u64::from(extent.length);
+            if extent.is_patch() && patched(patches, start..offset).is_none() {
+                self.sought.note_missing_patch(file);
+            }
             let Some(id) = extent.extent else {
-                continue; // a hole
+                continue; // a hole or a patch
             };
             let id = (id.session, id.counter);
             let group = self.groups.get(id)?.map_or(extent.group, |at| at.group);
@@ -261,12 +274,14 @@ impl Search<'_> {
 #[cfg(test)]
 mod tests {
     use super::{At, ExtentKey, Sought, StoredIn, search};
-    use crate::alone::{Alone, inline, make, path, put};
+    use crate::alone::{Alone, inline, make, op, path, put};
     use crate::slices::counted::distant;
     use dfs_wire::format::{FIRST_FORMAT, FORMAT};
     use dfs_wire::limits::PART_EXTENTS;
     use dfs_wire::v1::mutate::Op;
+    use dfs_wire::v1::mutation::Kind;
     use dfs_wire::{Code, v1};
+    use prost::Message;
     use std::ops::Range;
 
     /// Finds the extents with these counters.
@@ -346,6 +361,46 @@ mod tests {
             let refused = search(alone.head(), &request, &StoredIn(&[])).unwrap_err();
             assert_eq!(refused.code(), Code::NotFound);
         }
+    }
+
+    /// Stands for a cluster whose units lack nothing.
+    struct MissingPatches;
+
+    impl Sought for MissingPatches {
+        fn note(&self, _: ExtentKey, _: u64, _: &mut v1::FoundFile) {}
+
+        fn note_missing_patch(&self, file: &mut v1::FoundFile) {
+            file.extents += 1;
+        }
+
+        fn may_exist(&self) -> bool {
+            false
+        }
+    }
+
+    #[test]
+    fn a_missing_patch_is_found_in_a_single_file_and_by_a_deep_search() {
+        let mut alone = Alone::in_format(FORMAT);
+        let request = op(put("f", content(&alone, 1..2)));
+        let mut planned = alone.plan(&request, None, None).unwrap();
+        for mutation in &mut planned.record.mutations {
+            if let Some(Kind::ContentSet(set)) = &mut mutation.kind {
+                let content = set.content.as_mut().unwrap();
+                content.extents.extend([v1::ExtentRef::of_patch(2); 2]);
+                content.size += 4;
+                content.set_patches(vec![v1::Patch::new(10, "ab".into())]);
+            }
+        }
+        planned.encoded = planned.record.encode_to_vec().into();
+        alone.fly(planned);
+        alone.land_all();
+        assert_eq!(found(alone.head(), "f", &MissingPatches).0, ":1");
+        let deep = v1::SearchRequest {
+            is_deep: true,
+            ..v1::SearchRequest::default()
+        };
+        let page = search(alone.head(), &deep, &MissingPatches).unwrap();
+        assert_eq!((page.files.len(), page.is_deep), (1, true));
     }
 
     #[test]

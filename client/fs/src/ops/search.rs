@@ -2,7 +2,7 @@
 
 use dfs_wire::v1::answer::Body;
 use dfs_wire::v1::request::Op;
-use dfs_wire::{Refusal, v1};
+use dfs_wire::{Code, Refusal, v1};
 
 use crate::address::Address;
 use crate::entry::{Entry, Seen};
@@ -29,6 +29,7 @@ impl Fs {
             view: self.view(When::Lsn(top.lsn)),
             stored_in: groups.to_vec(),
             from: None,
+            is_deep: false,
         };
         Search {
             fs: self.clone(),
@@ -38,6 +39,13 @@ impl Fs {
 }
 
 impl Search {
+    /// Reads all entries even if the log units lack nothing, to find files that lack a patch.
+    pub fn make_deep(&mut self) {
+        if let Some(request) = &mut self.request {
+            request.is_deep = true;
+        }
+    }
+
     /// Returns the next page, which may have no files, or `None` after the last one. A materializer that does not know the
     /// request refuses it with `Mismatch`.
     pub async fn next_page(&mut self) -> Result<Option<v1::Found>, Refusal> {
@@ -50,6 +58,10 @@ impl Search {
             _ => None,
         });
         let mut page = page.await?.value;
+        if request.is_deep && !page.is_deep {
+            let why = "a materializer runs an older build, which does not check patches";
+            return Err(Refusal::new(Code::Mismatch, "the search for files", why));
+        }
         request.from = page.next.take();
         if request.from.is_none() {
             self.request = None;

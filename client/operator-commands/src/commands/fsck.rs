@@ -43,12 +43,15 @@ pub struct Args {
     /// List only files that cannot be read; the summary still counts all
     #[arg(long)]
     unreadable: bool,
+    /// Read all entries even if the log units lack nothing, to find files that have lost small writes
+    #[arg(long)]
+    deep: bool,
 }
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let place = call.place(&call.meant_one(&args.address).await?).await?;
     let (at, top) = place.fs.follow_links(&place.at, place.when).await?;
-    let (mut search, mut page) = begin(call, &place.fs, at.tree(), &top).await?;
+    let (mut search, mut page) = begin(call, &args, &place.fs, at.tree(), &top).await?;
     let mut list = call.output.list("AffectedFileList", columns());
     let (mut summary, mut items) = (Summary::default(), Vec::new());
     // These formats have one object, which contains the files and the summary.
@@ -86,6 +89,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
 /// Returns the search with its first page. Waits a moment for units that are being compared.
 async fn begin(
     call: &Call,
+    args: &Args,
     fs: &Fs,
     tree: u64,
     top: &Seen<Entry>,
@@ -93,6 +97,9 @@ async fn begin(
     let until = call.env.now() + COMPARED_WITHIN.min(call.options.timeout());
     loop {
         let mut search = fs.search_affected(tree, top);
+        if args.deep {
+            search.make_deep();
+        }
         let page = search.next_page().await.map_err(failed)?;
         if !page.as_ref().is_some_and(|it| it.is_comparing) || call.env.now() >= until {
             return Ok((search, page));
@@ -141,7 +148,7 @@ fn item(top: &[u8], file: &v1::FoundFile) -> Item {
     let mut json = json!({
         "state": state, "inode": entry.map(|it| it.inode), "size": entry.map(|it| it.size),
         "intact": file.intact, "wanted": file.wanted, "to_read": file.to_read, "may_lose": may_lose,
-        "affected_extents": file.extents, "groups": file.groups,
+        "affected_extents": file.extents, "groups": file.groups, "lacks_patch": file.lacks_patch,
         "dead_units": file.dead_units, "away_units": file.away_units, "missing_units": file.missing_units,
         "damaged_units": file.damaged_units, "unknown_units": file.unknown_units,
     });
@@ -175,6 +182,9 @@ fn why(file: &v1::FoundFile) -> String {
         ("damaged", &file.damaged_units),
     ];
     let mut reasons: Vec<String> = known.into_iter().filter_map(named).collect();
+    if file.lacks_patch {
+        reasons.push("its entry lacks a small write, so restore an earlier version".into());
+    }
     if reasons.is_empty() {
         reasons.push("its group has too few units".into());
     }
