@@ -2,8 +2,10 @@
 //!
 //! [`History::step`] finds the next change. The caller fetches its record from the log, and passes both to
 //! [`History::describe`].
+use super::entry::extents;
 use super::standing::{self, ALL_NAMES, Elsewhere, Placed, Sight, Standing, VERB};
 use super::{At, moment_of};
+use crate::state::content::{is_in_extents, patches};
 use crate::state::floor;
 use crate::state::values::EntryValue;
 use crate::state::walk::{self, Operation, store_failed};
@@ -162,7 +164,9 @@ impl History {
         let is_oldest = before.as_ref().is_none_or(|before| before.denial.is_some());
         let before = before.and_then(|before| before.entry);
         let is_version = match (&before, &after.entry) {
-            (Some(before), Some(after)) => differs(&before.value, &after.value),
+            (Some(before), Some(after)) => {
+                differs(&before.value, &after.value) || may_be_rewritten(before, after)
+            }
             (None, None) => false,
             _ => after.denial.is_none(),
         };
@@ -174,7 +178,7 @@ impl History {
         }))
     }
 
-    /// Adds the version to the page. `record` is `None` if the log no longer has it.
+    /// Adds the change to the page if it is a version. `record` is `None` if the log no longer has it.
     pub(crate) fn describe(
         &mut self,
         snapshot: &Snapshot,
@@ -190,9 +194,9 @@ impl History {
         let (change, other_path) = match (&changed.before, &changed.after) {
             _ if changed.is_oldest => (PathChange::Existed, None),
             (Some(before), Some(_)) if before.value.inode == value.inode => {
-                match has_other_bytes(&before.value, value) || writes(record, value.inode) {
-                    true => (PathChange::Written, None),
-                    false => (PathChange::Attributes, None),
+                match change_in_place(&before.value, value, record) {
+                    Some(change) => (change, None),
+                    None => return Ok(()),
                 }
             }
             (before, after) => {
@@ -265,7 +269,11 @@ fn content_of(entry: &EntryValue) -> Option<(u64, u32)> {
 }
 
 fn has_other_bytes(before: &EntryValue, after: &EntryValue) -> bool {
-    content_of(before) != content_of(after) || before.link_target != after.link_target
+    let [one, other] = [before, after].map(|it| it.content.as_ref().map(|it| &it.inline));
+    let are_inline = !is_in_extents(before) && !is_in_extents(after);
+    content_of(before) != content_of(after)
+        || before.link_target != after.link_target
+        || (are_inline && one != other)
 }
 
 /// Compares what users can see. Extents do not count, because merges and conversions change them.
@@ -277,6 +285,34 @@ fn differs(before: &EntryValue, after: &EntryValue) -> bool {
         || before.xattrs != after.xattrs
         || before.acl != after.acl
         || before.default_acl != after.default_acl
+}
+
+/// Returns whether a file may have other extents or patches. Its entry does not show changes of chunk rows.
+fn may_be_rewritten(before: &Placed, after: &Placed) -> bool {
+    let (one, other) = (&before.value, &after.value);
+    let is_relinked = one.links != other.links;
+    one.content != other.content
+        || (other.chunked_extents > 0 && before.lsn != after.lsn && !is_relinked)
+}
+
+/// Describes a change of one inode. Returns `None` if the same bytes were only stored in another way.
+fn change_in_place(
+    before: &EntryValue,
+    after: &EntryValue,
+    record: Option<&v1::Record>,
+) -> Option<PathChange> {
+    let is_written = has_other_bytes(before, after) || writes(record, after.inode);
+    let pieces = |it: &EntryValue| extents(it) as usize + patches(it).len();
+    match (differs(before, after), record) {
+        (true, _) if is_written => Some(PathChange::Written),
+        (true, _) => Some(PathChange::Attributes),
+        // The record of a merge looks like a write, but answers no client (FOLD-B17).
+        (false, Some(record)) => {
+            (is_written && record.slot.is_some()).then_some(PathChange::Written)
+        }
+        // Merges and moves of patches leave fewer pieces.
+        (false, None) => (pieces(after) >= pieces(before)).then_some(PathChange::Unspecified),
+    }
 }
 
 /// Returns whether the record writes to the file. The rows do not show this if the checksum is unknown.

@@ -3,9 +3,10 @@ use super::{History, Sight};
 use crate::alone::{Alone, inline, make, op, path, put};
 use crate::permit::Who;
 use crate::permit::tests::commands::{change, gate, user};
+use crate::plan::{Planned, merge_tests};
 use bytes::Bytes;
 use dfs_wire::v1::PathChange::{
-    Appeared, Created, Disappeared, Existed, MovedAway, MovedHere, Removed, Written,
+    Appeared, Created, Disappeared, Existed, MovedAway, MovedHere, Removed, Unspecified, Written,
 };
 use dfs_wire::v1::mutate::Op;
 use dfs_wire::{Code, format, v1};
@@ -27,6 +28,10 @@ impl Logged {
 
     fn act(&mut self, request: Op) -> u64 {
         let planned = self.alone.plan(&op(request), None, None).unwrap();
+        self.land(planned)
+    }
+
+    fn land(&mut self, planned: Planned) -> u64 {
         let record = planned.record.clone();
         let lsn = self.alone.fly(planned);
         self.alone.land_all();
@@ -287,4 +292,26 @@ fn renames_beyond_the_limit_of_names_are_marked() {
         63
     );
     assert_eq!(versions.iter().filter(|it| it.is_not_followed).count(), 7);
+}
+
+#[test]
+fn a_write_with_the_same_size_time_and_checksum_is_a_version_and_a_merge_is_none() {
+    let (alone, job) = merge_tests::with_file(&[10, 10]);
+    let records = BTreeMap::new();
+    let mut log = Logged { alone, records };
+    let first = log.changes("f")[0];
+    let merged = merge_tests::stored(&log.alone, &merge_tests::runs(&log.alone, job)[0]);
+    log.land(merge_tests::plan(&log.alone, &merged).unwrap());
+    let extent = v1::ExtentRef {
+        crc32c: merged.content.crc32c,
+        ..log.alone.extent(3, 20)
+    };
+    let request = op(put("f", merge_tests::content(vec![extent])));
+    log.alone.now_ns = log.alone.stat("f").unwrap().attr.unwrap().mtime_ns;
+    let slot = log.alone.slot();
+    let planned = log.alone.plan(&request, None, Some(slot)).unwrap();
+    let written = log.land(planned);
+    assert_eq!(log.changes("f"), [(written, Written), first]);
+    log.records.clear();
+    assert_eq!(log.changes("f"), [(written, Unspecified), first]);
 }

@@ -37,6 +37,8 @@ pub(crate) struct Passage<'a> {
 pub(super) struct Placed {
     pub(super) parent: u64,
     pub(super) name: Bytes,
+    /// The last record that wrote its row.
+    pub(super) lsn: u64,
     pub(super) value: EntryValue,
 }
 
@@ -91,6 +93,7 @@ pub(super) fn standing(
             standing.entry = Some(Placed {
                 parent,
                 name,
+                lsn,
                 value,
             });
             break;
