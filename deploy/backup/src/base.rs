@@ -115,7 +115,7 @@ pub(crate) async fn copy(
     .await?;
     let lost_extents = places.iter().filter(|place| place.is_lost).count() as u64;
     let lacks_some = places.iter().any(Place::is_absent);
-    let misses_deleted = places.iter().any(|it| it.is_absent() && !it.is_lost);
+    let misses_deleted = places.iter().any(Place::is_deleted);
     indexes.pending.extend(places);
     indexes.flush().await?;
     if lacks_some {

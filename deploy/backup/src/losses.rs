@@ -1,4 +1,6 @@
 //! Names the files that a backup cannot restore, because it lacks some of their extents.
+use std::collections::BTreeSet;
+
 use dfs_cli::{address, figures, quote};
 use dfs_materializer::replay::{State, Walked};
 use dfs_wire::{Code, Refusal, v1};
@@ -133,6 +135,24 @@ impl LostFiles {
             }
         }
         Ok(false)
+    }
+
+    /// Returns the files of snapshots whose extents the cluster had deleted before this base copied them. It may block.
+    pub(crate) fn of_deleted_snapshots(base: &Replayed) -> Result<LostFiles, Refusal> {
+        let id = |it: &v1::ExtentRef| it.extent.map(|id| (id.session, id.counter));
+        // FOLD-K8: a snapshot may also name extents that the state no longer needs.
+        let mut deleted = BTreeSet::new();
+        for extent in base.state.extents()? {
+            let extent = extent?;
+            if base.packs.place(&extent)?.is_deleted() {
+                deleted.insert(id(&extent));
+            }
+        }
+        let mut lost = LostFiles::default();
+        if !deleted.is_empty() {
+            lost.add_snapshots(&base.state, |it| deleted.contains(&id(it)))?;
+        }
+        Ok(lost)
     }
 
     pub(crate) fn add(&mut self, top: &Top, below: &[u8]) {

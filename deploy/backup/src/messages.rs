@@ -156,6 +156,11 @@ impl Place {
         self.backup == 0
     }
 
+    /// Returns whether the cluster had freed the extent before it could be archived.
+    pub(crate) fn is_deleted(&self) -> bool {
+        self.is_absent() && !self.is_lost
+    }
+
     pub(crate) fn pack_name(&self) -> String {
         crate::catalog::pack_name(self.backup, self.pack)
     }

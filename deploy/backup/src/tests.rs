@@ -14,11 +14,11 @@ use object_store::memory::InMemory;
 
 use crate::archive::Archive;
 use crate::base::{self, Sharing};
-use crate::catalog::{Catalog, chunk_name};
+use crate::catalog::{Catalog, base_name, chunk_name};
 use crate::chain::{Chain, Handover};
 use crate::lease::Lease;
 use crate::losses::{IfLost, Top};
-use crate::messages::Chunk;
+use crate::messages::{Base, Chunk};
 use crate::packing::{Packer, Places};
 use crate::prune::{Prune, Surplus};
 use crate::replaying::{Replayed, Wanted, choose, replay};
@@ -646,8 +646,24 @@ async fn a_state_whose_snapshot_has_lost_its_extents_since_gives_no_base() {
         fs.lineage().await.unwrap(),
         Places::default(),
     );
-    let copied = Box::pin(base::copy(&packer, &lineage, &known, state, None)).await;
+    let copied = Box::pin(base::copy(&packer, &lineage, &known, state.clone(), None)).await;
     assert!(copied.unwrap().0.is_none());
+    Box::pin(publish_like_an_older_build(&world, state)).await;
+    assert_eq!(world.verified().await.lost.named, ["/a@snap/brief"]);
+    world.replace(&base_name(1), None).await;
     world.base(1).await;
-    assert_eq!(world.damage().await, "");
+    let verified = world.verified().await;
+    assert_eq!((verified.damage.len(), verified.lost.count), (0, 0));
+}
+
+/// Makes backup 1 from the indexes of an attempt that was given up.
+async fn publish_like_an_older_build(world: &World, snapshot: v1::SnapshotRow) {
+    let names = world.names("index/00000001").await;
+    let ids = names.iter().filter_map(|name| name.rsplit('/').next());
+    let base = Base {
+        snapshot,
+        indexes: ids.map(|id| u64::from_str_radix(id, 16).unwrap()).collect(),
+        ..Base::default()
+    };
+    world.archive.create(&base_name(1), &base).await.unwrap();
 }

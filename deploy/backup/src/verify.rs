@@ -35,7 +35,7 @@ pub(crate) struct Verified {
     pub(crate) bytes: u64,
     /// The first finding in each damaged file.
     pub(crate) damage: Vec<Refusal>,
-    /// The files at `lsn` and in snapshots whose bytes the cluster had lost. The archive is not damaged by this.
+    /// The files at `lsn` and in snapshots whose bytes the cluster had lost or deleted. The archive is not damaged by this.
     pub(crate) lost: LostFiles,
     /// These files, or earlier versions of any file, need such bytes.
     pub(crate) has_losses: bool,
@@ -134,6 +134,9 @@ pub(crate) async fn verify(
 impl Verifier {
     async fn backup(&mut self, number: u64, reads_tree: bool) -> Result<(), Refusal> {
         let backup = Backup::read(&self.archive, number).await?;
+        if reads_tree {
+            self.found.lost = Box::pin(self.deleted_snapshots(&backup)).await?;
+        }
         let [log, ..] = directories(number);
         let chunks = self.archive.store.list(&log).await?;
         let replayed = Box::pin(replay(&backup, Wanted::Everything, self.work_dir.clone())).await?;
@@ -184,6 +187,20 @@ impl Verifier {
                 self.archive.store.env.blocking(adding).await?;
         }
         Ok(())
+    }
+
+    /// Returns the lost files of snapshots that were deleted while an older build copied the base. It searches the state
+    /// of the base, because the log after it removes these snapshots.
+    async fn deleted_snapshots(&self, backup: &Backup) -> Result<LostFiles, Refusal> {
+        if self.snapshots == Snapshots::LeftOut
+            || !backup.places().await?.iter().any(Place::is_deleted)
+        {
+            return Ok(LostFiles::default());
+        }
+        let start = Wanted::Lsn(backup.base.snapshot.lsn);
+        let base = Box::pin(replay(backup, start, self.work_dir.clone())).await?;
+        let search = move || LostFiles::of_deleted_snapshots(&base);
+        self.archive.store.env.blocking(search).await
     }
 
     /// Reads the files that were not read before. Those with places are packs, and must have these extents.

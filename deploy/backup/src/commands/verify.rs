@@ -97,7 +97,8 @@ fn report(call: &Call, target: &str, verified: &Verified) -> Outcome {
     if verified.lost.count > 0 {
         call.exit.add(Exit::Violation);
         call.messages.note(
-            "the cluster had lost bytes of these files before they were archived; write them again, or remove them and their snapshots",
+            "the cluster had lost or deleted bytes of these files before they were archived; write them again, or remove \
+             them and their snapshots; then make a new backup",
         );
     } else if verified.has_losses {
         call.messages.note("the cluster had lost bytes of earlier versions, so a restore of the whole cluster needs --give-up-lost");
