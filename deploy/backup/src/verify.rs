@@ -39,6 +39,8 @@ pub(crate) struct Verified {
     pub(crate) lost: LostFiles,
     /// These files, or earlier versions of any file, need such bytes.
     pub(crate) has_losses: bool,
+    /// The earlier backups that lack such bytes. Their files are not in `lost`.
+    pub(crate) incomplete: Vec<u64>,
     /// The newest backup of the archive was verified.
     pub(crate) has_newest: bool,
 }
@@ -134,12 +136,15 @@ pub(crate) async fn verify(
 impl Verifier {
     async fn backup(&mut self, number: u64, reads_tree: bool) -> Result<(), Refusal> {
         let backup = Backup::read(&self.archive, number).await?;
-        if reads_tree {
-            self.found.lost = Box::pin(self.deleted_snapshots(&backup)).await?;
-        }
+        let deleted = Box::pin(self.deleted_snapshots(&backup)).await?;
         let [log, ..] = directories(number);
         let chunks = self.archive.store.list(&log).await?;
         let replayed = Box::pin(replay(&backup, Wanted::Everything, self.work_dir.clone())).await?;
+        if reads_tree {
+            self.found.lost = deleted;
+        } else if deleted.count > 0 || replayed.packs.places.read().all().any(|it| it.is_lost) {
+            self.found.incomplete.push(number);
+        }
         let mut by_pack = BTreeMap::<String, Vec<Place>>::new();
         for place in replayed
             .packs

@@ -86,6 +86,7 @@ fn report(call: &Call, target: &str, verified: &Verified) -> Outcome {
         "target": target, "backups": verified.backups, "archive_files": verified.archive_files,
         "entries": verified.entries, "bytes": verified.bytes, "damage": damage,
         "lost_files": verified.lost.named, "lost_file_count": verified.lost.count,
+        "incomplete_earlier_backups": verified.incomplete,
     });
     call.output.data(
         "BackupVerified",
@@ -94,6 +95,11 @@ fn report(call: &Call, target: &str, verified: &Verified) -> Outcome {
         target.as_bytes(),
         &lines.join("\n"),
     )?;
+    for number in &verified.incomplete {
+        call.messages.note(&format!(
+            "backup {number} lacks bytes that the cluster had lost or deleted; to check its files, add --backup {number}"
+        ));
+    }
     if verified.lost.count > 0 {
         call.exit.add(Exit::Violation);
         call.messages.note(

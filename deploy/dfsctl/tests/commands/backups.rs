@@ -297,6 +297,10 @@ fn a_lost_extent_stops_no_backup_and_its_file_is_given_up_only_on_request() {
             ended.code == code && ended.stdout.starts_with(b"lost: /gone@snap/s\n"),
             "{ended:?}"
         );
+        assert!(
+            line == restore || ended.stderr.contains("backup 2 lacks bytes"),
+            "{ended:?}"
+        );
     }
 }
 
