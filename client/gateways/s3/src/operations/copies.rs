@@ -40,27 +40,31 @@ impl Source {
         self.at.bucket == to.bucket && self.at.key == to.key
     }
 
-    /// A copy onto itself must not bring back the bytes or tags that were replaced since it was found.
-    fn guard(
-        &self,
-        to: &ObjectAddress,
-        found: &Found,
-        asked: Option<v1::ObjectCondition>,
-    ) -> Option<v1::ObjectCondition> {
-        let is_only_version = self.has_key_of(to)
-            && self.version == Some(0)
-            && found.page.versioning() == v1::Versioning::Off;
-        if !self.is(to) && !is_only_version {
-            return asked;
+    /// Returns whether the copy takes the place of its source. A version with a number stays beside its copy.
+    async fn is_replaced_by_copy(&self, to: &ObjectAddress, found: &Found) -> S3Result<bool> {
+        if !self.has_key_of(to) || self.version != Some(0) {
+            return Ok(self.is(to));
         }
-        let mut condition = asked.unwrap_or_else(|| v1::ObjectCondition {
-            if_match: Some(found.info.etag.clone()),
-            ..v1::ObjectCondition::default()
-        });
-        condition.if_order = Some(found.object.order);
-        condition.if_tags = Some(found.info.tags.clone());
-        Some(condition)
+        match found.page.versioning() {
+            v1::Versioning::Off => Ok(true),
+            v1::Versioning::Enabled => Ok(false),
+            v1::Versioning::Suspended => match self.visit.find(to, None, None).await {
+                Err(it) if *it.code() == S3ErrorCode::NoSuchKey => Ok(false),
+                current => Ok(current?.info.version == 0),
+            },
+        }
     }
+}
+
+/// A copy onto itself must not bring back the bytes or tags that were replaced since it was found.
+fn if_unchanged(found: &Found, asked: Option<v1::ObjectCondition>) -> v1::ObjectCondition {
+    let mut condition = asked.unwrap_or_else(|| v1::ObjectCondition {
+        if_match: Some(found.info.etag.clone()),
+        ..v1::ObjectCondition::default()
+    });
+    condition.if_order = Some(found.object.order);
+    condition.if_tags = Some(found.info.tags.clone());
+    condition
 }
 
 /// Takes the [`Conditions`] for the source from the input of a copy.
@@ -300,13 +304,15 @@ impl Visit {
         let mut before = None;
         for _ in 0..ATTEMPTS_MAX {
             let found = self.find_source(&source, None).await?;
-            // If the source has not changed, the target is what the last attempt lacked.
+            let mut needed = condition.clone();
             let now = (found.object.order, found.info.clone());
-            if before.replace(now.clone()) == Some(now) {
+            if Box::pin(source.is_replaced_by_copy(&to, &found)).await? {
+                needed = Some(if_unchanged(&found, needed));
+            } else if before.replace(now.clone()) == Some(now) {
+                // The source has not changed, so the target is what the last attempt lacked.
                 return Err(self.missing(&input.bucket, no_such_key()).await);
             }
             let copy_source_version_id = found.version_id();
-            let needed = source.guard(&to, &found, condition.clone());
             let mut with_tags: Option<Box<Visit>> = None;
             if changes.tags.is_none() && !found.info.tags.is_empty() {
                 let (tags, bucket) = (&found.info.tags, &input.bucket);

@@ -52,6 +52,14 @@ fn a_copy_onto_itself_brings_back_nothing_that_was_replaced() {
         );
         assert_eq!(s3.ok("HEAD /my-bucket/k", "").header("x-amz-meta-n"), text);
     }
+    let suspended = super::VERSIONS_ON.replace("Enabled", "Suspended");
+    s3.ok("PUT /my-bucket?versioning=", &suspended);
+    // The version `null` is an earlier one now, and this copy makes it the current one.
+    copy(&of_null);
+    for text in (0..ROUNDS).map(|it| it.to_string()) {
+        race(|| copy(&of_null), || s3.ok(PUT, &text));
+        assert_eq!(s3.ok("GET /my-bucket/k", "").text(), text);
+    }
 }
 
 #[test]
