@@ -49,18 +49,38 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
             audience,
             name_claim,
         } => {
+            let before = Box::pin(present_claim(call, &url)).await?;
+            let replaced = before.filter(|it| *it != name_claim);
             let add = Change::AddIssuer(v1::Issuer {
                 url: url.clone(),
                 audience,
                 name_claim,
             });
-            report("added", &url).after(call, add).await
+            report("added", &url).after(call, add).await?;
+            if let Some(claim) = replaced {
+                call.messages.warning(&format!("this replaces the name claim {claim:?}, so tokens may belong to other users\n  \
+                     do: to keep that claim, repeat the command with it as --name-claim"));
+            }
+            Ok(())
         }
         Args::List => list(call).await,
         Args::Remove { url } => {
             let remove = Change::RemoveIssuer(url.clone());
             report("removed", &url).after(call, remove).await
         }
+    }
+}
+
+async fn present_claim(call: &Call, url: &str) -> Outcome<Option<String>> {
+    let seen = access::read(call).await?;
+    let known = seen.value.table().issuers.iter().find(|it| it.url == url);
+    Ok(known.map(|it| claim_of(it).to_owned()))
+}
+
+fn claim_of(issuer: &v1::Issuer) -> &str {
+    match issuer.name_claim.as_str() {
+        "" => NAME_CLAIM,
+        claim => claim,
     }
 }
 
@@ -78,10 +98,7 @@ async fn list(call: &Call) -> Outcome {
     let columns = ["URL", "AUDIENCE", "NAME CLAIM"].map(Column::text);
     let mut list = call.output.list("IssuerList", columns.to_vec());
     for issuer in &seen.value.table().issuers {
-        let claim = match issuer.name_claim.as_str() {
-            "" => NAME_CLAIM,
-            claim => claim,
-        };
+        let claim = claim_of(issuer);
         let item = Item {
             json: json!({ "url": issuer.url, "audience": issuer.audience, "name_claim": claim }),
             name: issuer.url.clone().into_bytes(),
