@@ -79,7 +79,7 @@ fn a_small_mirror_reports_the_redundancy_that_its_promotion_lacks() {
     create(&east, &west);
     let said = west.run("repl promote west --force -y".split(' ')).stderr;
     assert!(said.contains("dfsctl config get replication"), "{said}");
-    assert!(ok(&west, "config get replication").contains('1'));
+    assert!(ok(&west, "config get replication").contains("VALUE  1\n"));
     assert_has(&west, "coded");
     until("was the file reported", || {
         String::from_utf8_lossy(&west.run(["fsck"]).stdout)
