@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use dfs_wire::v1::mutate;
 use dfs_wire::{Code, Refusal, v1};
-use futures::stream::{self, StreamExt};
+use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::safeguard::{Safeguard, Threatened};
 use crate::address::Address;
@@ -47,8 +47,6 @@ pub struct Restore {
     /// The next task is the last one.
     tasks: Vec<Task>,
     safeguard: Safeguard,
-    /// An entry has not fit into a quota during the first pass.
-    lacks_room: bool,
     /// It has met an entry in whose place another one was.
     pub(super) has_met_others: bool,
 }
@@ -58,9 +56,6 @@ struct Restoring {
     lsn: u64,
     /// Entries that exist stay as they are.
     only_missing: bool,
-    /// The directories to compare again if an entry does not fit into a quota, because later steps may make room.
-    /// `None`: such an entry ends the restore.
-    second_pass: Option<Paths>,
 }
 
 /// A path of the earlier tree, and the path that becomes equal to it.
@@ -123,7 +118,6 @@ enum Task {
 #[derive(Default)]
 struct Progress {
     steps: Vec<RestoreStep>,
-    lacks_room: bool,
     tasks: Vec<Task>,
 }
 
@@ -146,18 +140,15 @@ impl Fs {
             return Err(refusal.advice("Copy it instead; this moves no bytes"));
         }
         let past = self.stat(from, when).await?;
-        let mut work = Restoring {
+        let work = Restoring {
             fs: self.with_if_lsn(None),
             lsn: past.lsn,
             only_missing: false,
-            second_pass: None,
         };
         let (from, to) = (from.clone(), to.clone());
         let paths = Paths { from, to };
         work.check(&paths).await?;
         let present = self.find(&paths.to, When::Head).await?;
-        let is_tree = past.is_directory() && present.as_ref().is_some_and(|it| it.is_directory());
-        work.second_pass = (is_tree && !self.dry_run).then(|| paths.clone());
         let pair = Pair {
             paths,
             past: Some(past.value),
@@ -168,7 +159,6 @@ impl Fs {
             work,
             tasks,
             safeguard: Safeguard::default(),
-            lacks_room: false,
             has_met_others: false,
         })
     }
@@ -178,7 +168,6 @@ impl Restore {
     /// Only adds the entries that are missing, and neither changes nor removes any other.
     pub fn only_missing(mut self) -> Restore {
         self.work.only_missing = true;
-        self.work.second_pass = None;
         self
     }
 
@@ -217,14 +206,6 @@ impl Restore {
             }
         }
         self.tasks.extend(progress.tasks);
-        self.lacks_room |= progress.lacks_room;
-        if self.tasks.is_empty()
-            && self.lacks_room
-            && let Some(paths) = self.work.second_pass.take()
-        {
-            let (list, is_reported) = (Task::List(paths.clone(), Bytes::new()), true);
-            self.tasks = vec![Task::Finish { paths, is_reported }, list];
-        }
         Ok(Some(progress.steps))
     }
 }
@@ -288,13 +269,7 @@ impl Restoring {
             each.push(async move { or_skipped(self.listed_entry(&mut pair).await, &pair.paths) });
         }
         let (mut each, mut all) = (stream::iter(each).buffered(AT_ONCE), Progress::default());
-        while let Some(one) = each.next().await {
-            let is_full = |it: &Refusal| it.state_cause() == v1::StateCause::QuotaExceeded;
-            if self.second_pass.is_some() && one.as_ref().is_err_and(is_full) {
-                all.lacks_room = true;
-                continue;
-            }
-            let one = one?;
+        while let Some(one) = each.try_next().await? {
             all.steps.extend(one.steps);
             all.tasks.extend(one.tasks);
         }
@@ -435,7 +410,6 @@ impl Restoring {
         let rest = end.map(|end| Task::List(paths.clone(), end));
         Ok(Progress {
             steps: Vec::new(),
-            lacks_room: false,
             tasks: rest.into_iter().chain([Task::Entries(pairs)]).collect(),
         })
     }

@@ -343,7 +343,11 @@ fn an_owner_restores_a_directory_without_history() {
     alice.ok("mkdir -p /home/q/a /home/q/b");
     let fitting = lsn(&alice.ok("put f /home/q/a/f"));
     alice.ok("mv /home/q/a/f /home/q/b/f");
-    alice.system.steps("quota set /home/q --bytes 6");
+    alice.system.steps("quota set /home/q --bytes 2");
+    let stopped = alice.run(&format!("restore /home/q --at {fitting}"));
+    assert_eq!(stopped.code, 10, "{stopped:?}");
+    assert_eq!(alice.ok("cat /home/q/b/f"), "kept");
+    alice.system.steps("quota set /home/q --bytes 8");
     alice.ok(&format!("restore /home/q --at {fitting}"));
     assert_eq!(alice.ok("cat /home/q/a/f"), "kept");
 }
