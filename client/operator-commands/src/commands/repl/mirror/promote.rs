@@ -22,7 +22,8 @@ const HANGS: &str =
 /// `dfsctl status` shows no problem in this state, because nothing has failed.
 const END_THE_HANG: &str = "Check that each materializer can read the files with its credentials, and restart it. Otherwise stop the other cluster or its clients, and add --force";
 /// A promotion continues after its command was interrupted, and the former source may be a mirror by then.
-const MAY_BE_PROMOTED: &str = "If you have run this command here before, it has finished: do not promote another cluster. \
+const MAY_BE_PROMOTED: &str = "If you have run this command here before, check that this cluster has the files of the source. \
+    If it has them, do not promote another cluster. If not, do not rewind the source. \
     Unless the former source was demoted, keep clients away from it, and see dfsctl repl rewind --help. \
     If you meant another cluster, name it with --profile";
 
