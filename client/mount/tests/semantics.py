@@ -871,14 +871,16 @@ def outage(a, b):
     syncing = start(sync_late)
     os.close(ready)
     assert os.read(is_ready, 1)
+    in_doubt = opened(soft / "lock")
     os.kill(int(sys.argv[2]), signal.SIGSTOP)
     try:
         until(lambda: is_stopped(sys.argv[2]))
+        locking = start(lambda: os._exit(try_flock(in_doubt)))
         waiting, killed = start((a / "d").mkdir), start((b / "missing").exists)
         interrupted = signalled(signal.SIGINT, errno.EINTR, "access", bytes(b / "other"), 0)
         patient = [signalled(signal.SIGURG, errno.ENOENT, "access", bytes(b / "third"), 0), signalled(signal.SIGINT, 0, "fchmod", changed, 0o700)]
         assert error_of(os.stat, soft / "missing") == errno.EIO
-        assert code_of(interrupted) == 0
+        assert code_of(interrupted) == 0 and code_of(locking) == errno.EIO
         os.kill(killed, signal.SIGTSTP)  # while this is pending, Linux does not turn SIGTERM into SIGKILL
         time.sleep(1.5)  # now the signal of the fsync is as old
         os.kill(killed, signal.SIGTERM)
@@ -888,6 +890,9 @@ def outage(a, b):
         os.kill(int(sys.argv[2]), signal.SIGCONT)
     assert code_of(waiting) == 0 and (b / "d").is_dir()
     assert [code_of(it) for it in [syncing, *patient]] == [0, 0, 0] and (b / "synced").read_bytes() == b"once"
+    os.close(in_doubt)
+    other = opened(b / "lock")
+    until(lambda: try_flock(other) == 0)
     umount(soft)
 
 

@@ -95,6 +95,19 @@ impl Mount {
         });
     }
 
+    /// Counts an unanswered lock as taken, so that an unlock or a `close` ends it in the cluster.
+    fn note_lock_in_doubt(&self, opened: Opened, owner: LockOwner, session: u64) {
+        self.with(|state| {
+            self.check_session(state, opened.ino);
+            if !self.fs.has_session_ended(session)
+                && let Ok(file) = state.noted_file(opened.ino)
+            {
+                file.session = session;
+                file.locks.insert(owner, opened.handle);
+            }
+        });
+    }
+
     async fn wait_for_closed_handles(&self, ino: u64) {
         if let Some(waits) = self.waits(ino) {
             let mut closing = waits.closing.subscribe();
@@ -116,6 +129,10 @@ impl Mount {
             match taken {
                 // The session had expired before the mount knew it.
                 Err(it) if it.code() == Code::SessionGone && may_repeat => may_repeat = false,
+                Err(it) if it.code() == Code::TimedOut => {
+                    self.note_lock_in_doubt(opened, LockOwner::of(&lock), session);
+                    return Err(errno(it));
+                }
                 taken => break (session, taken.map_err(errno)?),
             }
         };
