@@ -137,7 +137,7 @@ pub(crate) struct OpenFile {
     pub(crate) held_in: Option<u64>,
     /// The cluster has found no object lock on it, and it has been open since.
     pub(crate) was_found_writable: bool,
-    /// A hold from before its last `close` is not released yet.
+    /// A hold from before its last `close`, or an unanswered one, is not released yet.
     pub(crate) is_releasing: bool,
     /// The nearest directory above it that has a quota of bytes; 0: there is none.
     pub(crate) quota: u64,

@@ -817,6 +817,20 @@ def full(*_):
 
 
 @promise
+def late_release(*_):
+    """If a file is closed while the cluster is down, the mount releases it afterwards, also with `--soft`."""
+    with own_system("late"):
+        soft, _ = mount("late", "--soft", "--timeout", "2s")
+        file = opened(soft / "f")
+        dfsctl("dev", "down")
+        os.close(file)
+        time.sleep(2.5)  # longer than the timeout of the first release
+        dfsctl("dev", "up")
+        until(lambda: "LetGo" in dfsctl("log", "tail"))
+        umount(soft)
+
+
+@promise
 def probes(a, _):
     """`ioctl` gets ENOTTY, `poll` finds every file ready, and `statx` works without a time of birth. The mount logs no warning for them."""
     file = opened(a / "f")

@@ -12,6 +12,8 @@ use crate::mount::{Mount, OpenFile, State};
 
 /// A file that another machine removes takes its space for so much longer.
 const COLLECT_FOR: Duration = Duration::from_millis(50);
+/// A refusal may come at once, so a retry without a pause would flood the cluster.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// Wakes the task that releases.
 #[derive(Default)]
@@ -58,12 +60,16 @@ impl Mount {
             for inodes in closed.chunks(RELEASED_FILES_MAX) {
                 group.push(self.let_go(inodes));
             }
-            join_all(group).await;
+            if join_all(group).await.contains(&true) {
+                self.env.sleep(RETRY_AFTER).await;
+                self.releases.due.notify_one();
+            }
         }
     }
 
     /// Releases files with one record. No other task waits for `holding` of one file while it has that of another.
-    async fn let_go(&self, inodes: &[u64]) {
+    /// Returns true if the release has failed, and the files are queued again.
+    async fn let_go(&self, inodes: &[u64]) -> bool {
         let mut files = Vec::new();
         for &ino in inodes {
             files.extend(self.waits(ino).map(|waits| (ino, waits)));
@@ -78,6 +84,11 @@ impl Mount {
             }
         }
         if let Err(refusal) = Box::pin(self.fs.release_all(self.tree(), &due)).await {
+            if !refusal.is_final() {
+                tracing::debug!(%refusal, "the files are released later");
+                self.with(|state| state.closed.extend(inodes));
+                return true;
+            }
             tracing::warn!(%refusal, "files are held until the mount ends");
         }
         self.with(|state| {
@@ -89,5 +100,6 @@ impl Mount {
             }
         });
         drop(holding);
+        false
     }
 }

@@ -188,8 +188,12 @@ impl Mount {
         }
         let Place { at, fs, .. } = self.place(ino)?;
         let session = Box::pin(self.fs.session()).await.map_err(errno)?;
-        let quota = purpose.hold(&fs, &at).await?.entries;
-        self.note_held(ino, session, quota, purpose)
+        let held = purpose.hold(&fs, &at).await;
+        if held.as_ref().is_err_and(|it| *it == Errno::EIO) {
+            // An unanswered hold may still take effect, so the last `close` must release it.
+            self.with(|state| state.noted_file(ino).map(|file| file.is_releasing = true))?;
+        }
+        self.note_held(ino, session, held?.entries, purpose)
     }
 
     /// `quota` is the directory that the cluster has named in its answer.
