@@ -5,6 +5,7 @@ use crate::control::placing::require_format;
 use crate::state::{buckets, slices, value};
 use crate::view::{ALL_BUCKETS, Keyspace};
 use dfs_wire::format::{BUCKETS, SLICES};
+use dfs_wire::v1::change_shards::Change;
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Code, Refusal, v1};
 
@@ -13,6 +14,21 @@ use dfs_wire::{Code, Refusal, v1};
 pub(crate) enum MapOf {
     Slices,
     Buckets,
+}
+
+/// Returns whether a request asks for fewer copies of slices or buckets, which frees space in the stores (FOLD-T5).
+pub(crate) fn lowers_copies(planning: Planning<'_>, request: &v1::Mutate) -> bool {
+    let Some(v1::mutate::Op::ChangeShards(op)) = &request.op else {
+        return false;
+    };
+    let (of, copies) = match op.change {
+        Some(Change::SliceCopies(copies @ 1..)) => (MapOf::Slices, copies),
+        Some(Change::BucketCopies(copies @ 1..)) => (MapOf::Buckets, copies),
+        _ => return false,
+    };
+    // With 0 copies, every materializer stores everything. The plan reports an error.
+    of.current(planning)
+        .is_ok_and(|map| map.copies == 0 || copies < map.copies)
 }
 
 impl MapOf {

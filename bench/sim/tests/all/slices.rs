@@ -264,6 +264,19 @@ fn a_holder_that_cannot_decode_an_entry_for_its_digest_is_replaced() {
 }
 
 #[test]
+fn copies_can_be_lowered_on_full_disks() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        divided(&processes, &fs, 2).await;
+        processes.fill_disks();
+        processes.sleep(Duration::from_secs(3)).await;
+        let mut puts = 0..100; // a lane may learn of full disks only from its next records
+        while puts.next().is_some() && put(&fs, 0, BYTES).await.is_ok() {}
+        assert_eq!(put(&fs, 0, 1).await.unwrap_err().code(), Code::NoSpace);
+        processes.slice(&fs, 1).await;
+    });
+}
+
+#[test]
 fn records_for_many_entries_have_space_to_carry_them() {
     quiet_with(SEED, |processes, [fs, ..]| async move {
         divided(&processes, &fs, 1).await;

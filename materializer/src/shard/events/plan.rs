@@ -105,7 +105,7 @@ impl<A> Shard<A> {
             ..context(op, primary, &self.control.settings)
         };
         let (is_asked_only, is_awaited) = (slot.is_none(), !op.waiters.is_empty());
-        let is_privileged = makes_room(request);
+        let is_privileged = makes_room(request) || plan::slices::lowers_copies(planning, request);
         let mut ids = primary.ids.clone();
         let planned = match source {
             Some(earlier) => earlier.plan(planning, request, &context, &mut ids),
@@ -248,7 +248,13 @@ fn makes_room(request: &v1::Mutate) -> bool {
     }
     matches!(
         request.op,
-        Some(Op::Remove(_) | Op::Release(_) | Op::SetSettings(_) | Op::ChangeAccess(_))
+        Some(
+            Op::Remove(_)
+                | Op::Release(_)
+                | Op::CancelJob(_)
+                | Op::SetSettings(_)
+                | Op::ChangeAccess(_)
+        )
     )
 }
 
@@ -264,6 +270,15 @@ mod tests {
             ..v1::Mutate::default()
         };
         assert!(super::makes_room(&release));
+    }
+
+    #[test]
+    fn a_job_can_be_cancelled_on_full_disks() {
+        let cancel = v1::Mutate {
+            op: Some(Op::CancelJob(v1::CancelJob::default())),
+            ..v1::Mutate::default()
+        };
+        assert!(super::makes_room(&cancel));
     }
 
     #[test]
