@@ -107,7 +107,7 @@ impl Mending {
         let read = extents.read_again(id).await;
         let read = read.map_err(|e| Refusal::new(Code::Unavailable, name(id), e.to_string()))?;
         *is_damaged = read == Again::Damaged;
-        let Some(mut storing) = self.begin(id, lacking)? else {
+        let Some(mut storing) = Box::pin(self.begin(id, lacking)).await? else {
             // The caller believes otherwise, and only a report can change that.
             extents.index.report_again(id);
             if read == Again::Whole && !lacking.is_urgent {
@@ -157,14 +157,21 @@ impl Mending {
 
     /// Begins to store the extent. `None`: the extent is here. If the held bytes differ from the block map and the
     /// file's record, the copy is damaged, although its own checksums match.
-    fn begin(&self, id: Id, lacking: &v1::LackingExtent) -> Result<Option<Storing>, Refusal> {
+    async fn begin(&self, id: Id, lacking: &v1::LackingExtent) -> Result<Option<Storing>, Refusal> {
         let index = &self.extents.index;
         let held = match index.begin(id)? {
             Begun::Held(held) => held,
             Begun::New(storing) => return Ok(Some(storing)),
         };
-        let has_sum = lacking.crc32c != 0 && id.shard == 0;
-        let is_same = !has_sum || held.crc32c == lacking.crc32c;
+        let is_same = match (lacking.crc32c, id.shard) {
+            (0, _) => true,
+            (crc32c, 0) => held.crc32c == crc32c,
+            // An ended mirror may have left a shard of another extent with this id. Only its label shows that.
+            (crc32c, _) => {
+                let encoded = self.extents.encoded(id).await;
+                encoded.is_ok_and(|it| it.extent.crc32c == crc32c)
+            }
+        };
         if is_same && held.length == lacking.length {
             return Ok(None);
         }

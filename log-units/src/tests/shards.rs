@@ -470,3 +470,34 @@ fn the_first_shards_are_made_of_a_whole_copy_in_another_group() {
         }
     });
 }
+
+/// FOLD-B13: the old copies are deleted after this answer.
+#[test]
+fn a_shard_of_another_extent_with_the_same_id_is_replaced() {
+    run(68, |world: SimWorld| async move {
+        let (mut trio, data) = (Trio::new(&world, small).await, noise(5, 50_000));
+        store_shards(&trio, &noise(8, 50_000), &[1, 3]).await;
+        store(&trio, 1, 0, &data, &Bytes::new()).await;
+        let (encoded, label) = encoded(&data);
+        let shard = &encoded.shards[1];
+        let lacking = v1::LackingExtent {
+            extent: Some(EXTENT),
+            group: 4,
+            length: shard.length,
+            crc32c: crc32c(&data),
+            from: vec![1],
+            shard: 2,
+            generation: 1,
+            is_urgent: true,
+            new_label: Some(v1::ShardLabel::decode(label).expect("a label")),
+            ..v1::LackingExtent::default()
+        };
+        for bytes in [shard.length, 0] {
+            let mended = mend(&trio, 2, &lacking).await;
+            assert_eq!((mended.refusal, mended.fetched_bytes), (None, bytes));
+        }
+        restart(&mut trio, 2).await;
+        let (_, bytes) = load(&trio, 2, 2, 0).await.expect("loaded");
+        assert_eq!(bytes, shard.parts.concat());
+    });
+}
