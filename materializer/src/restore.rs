@@ -10,7 +10,6 @@ mod in_place;
 mod layout;
 mod target;
 
-pub(crate) use in_place::IDS_SKIPPED;
 pub use in_place::InPlace;
 #[cfg(test)]
 pub(crate) use layout::pins_of_copies;
@@ -33,6 +32,9 @@ use crate::state::walk::store_failed;
 use copy::{Copier, Earlier};
 use layout::Layout;
 use target::{Target, Units};
+
+/// The ids that a restore leaves out, because the former cluster may have given them after the state (FOLD-Y2).
+pub(crate) const IDS_SKIPPED: u64 = 1 << 26;
 
 /// Everything from which a cluster is restored.
 #[derive(Clone)]

@@ -5,8 +5,6 @@ use dfs_wire::v1;
 use dfs_wire::v1::access_changed::Fact;
 use dfs_wire::v1::mutation::Kind;
 
-/// The ids that a promotion leaves out. The source may have given them to sessions whose extents are on the units already.
-pub(crate) const IDS_SKIPPED: u64 = 1 << 26;
 /// More than the revocations of any user. The table does not have the last generation of a removed one.
 const GENERATIONS_SKIPPED: u32 = 1 << 16;
 

@@ -15,7 +15,8 @@ use dfs_wire::v1::redundancy::Rule;
 use dfs_wire::{CONTROL_SHARD, Code, Refusal, v1};
 use prost::Message;
 
-use super::in_place::{IDS_SKIPPED, InPlace};
+use super::IDS_SKIPPED;
+use super::in_place::InPlace;
 use crate::plan::Ids;
 use crate::replay::Census;
 use crate::state::walk::store_failed;
@@ -113,7 +114,7 @@ impl Layout {
             (usual, layout.outline.replication) = (Some(copies(count)), Some(count));
         }
         let for_snapshot = v1::Group {
-            group: ids.allocate() + in_place.map_or(0, |_| IDS_SKIPPED),
+            group: ids.allocate() + IDS_SKIPPED,
             generation: 1,
             redundancy: usual,
             ..v1::Group::default()

@@ -235,6 +235,8 @@ async fn an_interrupted_restore_into_a_directory_continues_and_serves_only_then(
         assert_eq!(node.roles().cluster_id, restored.cluster_id);
         let fs = connect(env, &node).await;
         write(&fs, round, content(round)).await;
+        let made = Box::pin(fs.stat(&at(round), When::Head)).await.unwrap();
+        assert!(made.value.inode > 1 << 26, "FOLD-Y2: ids are left out");
         assert_eq!(
             read(&fs, "/first", When::Head).await.unwrap(),
             content("/first")
