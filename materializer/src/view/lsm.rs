@@ -40,8 +40,9 @@ const MEMTABLE_BYTES: u64 = 8 << 20;
 /// When the journals are this large, quiet keyspaces are flushed too, so that old journals can go. A start reads all
 /// journals, and may keep their rows in memory. fjall allows no smaller limit.
 const JOURNALS_BYTES: u64 = 64 << 20;
-/// The size of the batches that may wait in memory: some hundred new files. fjall takes them in a millisecond or two.
-const BUFFER_BYTES_MAX: usize = 256 << 10;
+/// The size of the batches that may wait in memory. The fold stops while fjall takes them, so a larger buffer delays the
+/// slowest requests.
+const BUFFER_BYTES_MAX: usize = 32 << 10;
 
 /// The maximum number of memtables in a keyspace that may wait to be flushed when a batch begins. A batch adds at
 /// most two, and fjall stops at 4.
