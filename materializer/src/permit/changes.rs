@@ -347,7 +347,8 @@ impl<'a> Check<'a> {
         if let Some(entry) = target.entry() {
             target.need_name()?;
             if op.recursive && entry.kind() == v1::Kind::Directory {
-                subtree::check(self.planning, self.who, target.operation(), entry, 0)?;
+                let waived = 0;
+                subtree::check(self.planning, self.who, target.operation(), entry, waived)?;
             }
         }
         Ok(Permitted::at(target))

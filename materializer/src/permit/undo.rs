@@ -183,10 +183,10 @@ impl Who<'_> {
 }
 
 /// Returns the attributes of an entry for this owner and group. If they differ, a file loses set-uid and set-gid.
-/// A directory keeps these bits, because they lend no rights there.
+/// A directory keeps these bits with its group, because they lend no rights there.
 fn attr_with_owner(source: Node<'_>, uid: u32, gid: u32) -> v1::Attr {
-    let is_same = (uid, gid) == (source.attr.uid, source.attr.gid);
-    let keeps_bits = is_same || source.kind == v1::Kind::Directory;
+    let keeps_bits =
+        gid == source.attr.gid && (uid == source.attr.uid || source.kind == v1::Kind::Directory);
     v1::Attr {
         mode: source.attr.mode & !(if keeps_bits { 0 } else { SET_IDS }),
         uid,

@@ -18,6 +18,20 @@ fn a_restore_keeps_the_group_for_a_member() {
     }
 }
 
+#[test]
+fn a_directory_with_another_group_loses_set_gid() {
+    let (mut rig, gate) = (Rig::new("mkdir /d 777"), gate(dfs_env::Env::real()));
+    rig.alone.caller = user(&gate, "bob");
+    let lsn = rig.run("mkdir /d/his, chmod /d/his 2777").end - 1;
+    rig.alone.caller = user(&gate, "alice");
+    // The second request sets the attributes of the directory that the first one has made.
+    for _ in 0..2 {
+        rig.restore("/d/his", lsn, "/d/hers").unwrap();
+        let attr = rig.tree()["/d/hers"].0.attr.unwrap();
+        assert_eq!((attr.gid, attr.mode), (100, 0o777));
+    }
+}
+
 /// FOLD-U7
 #[test]
 fn an_owner_undoes_the_return_of_a_read_only_tree() {
