@@ -384,8 +384,8 @@ mod tests {
         let request = op(put("f", content(&alone, 1..2)));
         let mut planned = alone.plan(&request, None, None).unwrap();
         for mutation in &mut planned.record.mutations {
-            if let Some(Kind::ContentSet(set)) = &mut mutation.kind {
-                let content = set.content.as_mut().unwrap();
+            if let Some(Kind::Made(made)) = &mut mutation.kind {
+                let content = made.content.as_mut().unwrap();
                 content.extents.extend([v1::ExtentRef::of_patch(2); 2]);
                 content.size += 4;
                 content.set_patches(vec![v1::Patch::new(10, "ab".into())]);

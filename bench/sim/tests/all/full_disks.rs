@@ -69,6 +69,7 @@ fn a_full_system_gets_room_by_itself_once_files_are_removed() {
                 put.unwrap();
             }
         }
+        let held = first.hold(&path(0)).await.unwrap().inode;
         processes.fill_disks_but(1 << 20);
         processes.sleep(Duration::from_secs(3)).await;
         for number in 0..600 {
@@ -76,6 +77,7 @@ fn a_full_system_gets_room_by_itself_once_files_are_removed() {
         }
         let refused = put(&second, "/after").await.unwrap_err();
         assert_eq!(refused.code(), Code::NoSpace, "{refused}");
+        first.release(0, held).await.unwrap();
         let retention = dfs_fs::v1::SettingChanged {
             setting: dfs_fs::v1::Setting::RetentionSeconds as u32,
             value: Some(60),

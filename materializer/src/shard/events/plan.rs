@@ -264,15 +264,6 @@ mod tests {
     use dfs_wire::v1::{self, mutate::Op};
 
     #[test]
-    fn a_removed_file_can_be_released_on_full_disks() {
-        let release = v1::Mutate {
-            op: Some(Op::Release(v1::Release::default())),
-            ..v1::Mutate::default()
-        };
-        assert!(super::makes_room(&release));
-    }
-
-    #[test]
     fn a_job_can_be_cancelled_on_full_disks() {
         let cancel = v1::Mutate {
             op: Some(Op::CancelJob(v1::CancelJob::default())),
