@@ -114,7 +114,7 @@ fn failed(refusal: Refusal) -> Failure {
         Code::Mismatch => Failure::new(
             Exit::State,
             "cannot check files",
-            "a materializer runs an older build, which cannot search for them",
+            "a materializer runs an older build, which cannot search for them, or not with --deep",
             "Upgrade the materializers, or read all files: dfsctl find / --type f -0 | xargs -0 dfsctl checksum --read \
              --literal",
         ),
