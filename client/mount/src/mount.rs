@@ -146,6 +146,8 @@ pub(crate) struct OpenFile {
     /// The owners of locks with the handles that they have used, and the session of these locks.
     pub(crate) locks: BTreeMap<LockOwner, u64>,
     pub(crate) session: u64,
+    /// All of `locks` got no answer, so no program relies on them.
+    pub(crate) are_locks_in_doubt: bool,
     /// The owners whose lock or unlock is in flight, so that the next process can end their locks too.
     pub(crate) changing_locks: BTreeMap<LockOwner, u64>,
     pub(crate) waits: Arc<Waits>,

@@ -6,7 +6,7 @@ use fuser::Errno;
 
 use super::open::Opened;
 use crate::errno::{Answered, errno};
-use crate::mount::Mount;
+use crate::mount::{Mount, OpenFile};
 use crate::running::Signal;
 
 /// Replaces the handle of locks that could not be ended at a `close`. The mount goes on trying, because its session would
@@ -39,6 +39,18 @@ impl LockOwner {
 pub(crate) struct Locked {
     pub(crate) opened: Opened,
     pub(crate) lock: FileLock,
+}
+
+impl OpenFile {
+    /// Returns whether a program may rely on a lock, so that changes of the file must end with it.
+    pub(super) fn is_locked(&self) -> bool {
+        !self.locks.is_empty() && !self.are_locks_in_doubt
+    }
+
+    fn add_lock_in_doubt(&mut self, owner: LockOwner, handle: u64) {
+        self.are_locks_in_doubt = !self.is_locked();
+        self.locks.insert(owner, handle);
+    }
 }
 
 impl Mount {
@@ -95,7 +107,7 @@ impl Mount {
         });
     }
 
-    /// Counts an unanswered lock as taken, so that an unlock or a `close` ends it in the cluster.
+    /// Remembers an unanswered lock, so that an unlock or a `close` ends it in the cluster.
     fn note_lock_in_doubt(&self, opened: Opened, owner: LockOwner, session: u64) {
         self.with(|state| {
             self.check_session(state, opened.ino);
@@ -103,7 +115,7 @@ impl Mount {
                 && let Ok(file) = state.noted_file(opened.ino)
             {
                 file.session = session;
-                file.locks.insert(owner, opened.handle);
+                file.add_lock_in_doubt(owner, opened.handle);
             }
         });
     }
@@ -141,7 +153,7 @@ impl Mount {
         }
         let noted = self.with(|state| {
             self.usable(state, opened).map(|file| {
-                file.session = session;
+                (file.session, file.are_locks_in_doubt) = (session, false);
                 file.locks.insert(LockOwner::of(&lock), opened.handle);
             })
         });
@@ -189,7 +201,7 @@ impl Mount {
             let ended = file.locks.iter().filter(|(it, used)| ends(**it, **used));
             let owners: Vec<LockOwner> = ended.map(|(owner, _)| *owner).collect();
             let is_in_use = |owner: &LockOwner| file.locks.get(owner) != Some(&NO_HANDLE);
-            if file.has_failed && owners.iter().any(is_in_use) {
+            if file.has_failed && file.is_locked() && owners.iter().any(is_in_use) {
                 self.lose(state, ino, "they cannot be stored, and its locks end");
             }
             Some(owners)
@@ -202,5 +214,23 @@ impl Mount {
             }
         }
         ended
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{LockOwner, OpenFile};
+
+    #[test]
+    fn an_unanswered_lock_does_not_change_whether_a_file_is_locked() {
+        let is_flock = true;
+        for was_locked in [false, true] {
+            let mut file = OpenFile::default();
+            if was_locked {
+                file.locks.insert(LockOwner { owner: 1, is_flock }, 2);
+            }
+            file.add_lock_in_doubt(LockOwner { owner: 2, is_flock }, 4);
+            assert_eq!(file.is_locked(), was_locked);
+        }
     }
 }

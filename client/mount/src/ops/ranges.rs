@@ -29,7 +29,7 @@ impl Mount {
     /// Returns a client whose changes are refused if the locks of the file have expired.
     fn bound_to_locks(&self, ino: u64) -> Fs {
         self.with(|state| match state.files.get(&ino) {
-            Some(file) if !file.locks.is_empty() => self.fs.in_session(file.session),
+            Some(file) if file.is_locked() => self.fs.in_session(file.session),
             _ => self.fs.clone(),
         })
     }

@@ -50,7 +50,10 @@ impl Mount {
             && self.fs.has_session_ended(file.session)
         {
             file.locks.clear();
-            self.lose(state, ino, "its locks have expired");
+            if !file.are_locks_in_doubt {
+                self.lose(state, ino, "its locks have expired");
+            }
+            state.unnoted.push(ino);
         }
     }
 
@@ -140,7 +143,7 @@ impl Mount {
             // The total weight stays the same.
             writes: file.unsaved.begin_store()?,
             writer: file.openers.writer.clone(),
-            session: (!file.locks.is_empty()).then_some(file.session),
+            session: file.is_locked().then_some(file.session),
             is_repeated,
         };
         file.waits.room.notify_waiters();
