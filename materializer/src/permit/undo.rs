@@ -171,10 +171,12 @@ impl Who<'_> {
     }
 
     /// Returns the attributes that an existing entry gets from another inode. It keeps its owner, as after a copy.
-    /// The mode of the source was chosen for its group, so the entry also gets that group if the user may set it.
+    /// The mode of the source was chosen for its group, so a file also gets that group if the user may set it.
+    /// A directory does not, because that group could then read its newer entries.
     pub(crate) fn attr_kept(self, present: &EntryValue, source: &EntryValue) -> v1::Attr {
         let (kept, source) = (Node::from(present), Node::from(source));
-        let gid = match self.owns(kept) && self.is_in(source.attr.gid) {
+        let may_set = self.owns(kept) && self.is_in(source.attr.gid);
+        let gid = match may_set && kept.kind != v1::Kind::Directory {
             true => source.attr.gid,
             false => kept.attr.gid,
         };

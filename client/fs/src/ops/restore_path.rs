@@ -14,7 +14,6 @@ use super::safeguard::{Safeguard, Threatened};
 use crate::address::Address;
 use crate::entry::{Committed, Entry, Kind, Page};
 use crate::fs::Fs;
-use crate::ops::set_attr::AttrChange;
 use crate::when::When;
 
 /// The entries that are changed at the same time: half of the slots of a session.
@@ -323,7 +322,6 @@ impl Restoring {
             Some(it) if it.is_directory() && is_only_more_closed(it, past) => None,
             // Its present permissions may keep the user from changing its entries.
             Some(it) if it.is_directory() && (it.mode, &it.acl) == (past.mode, &past.acl) => None,
-            Some(it) if Box::pin(self.close(paths, it, past)).await? => None,
             Some(it) if (it.size, it.crc32c) != (past.size, past.crc32c) => {
                 Some(self.send(&self.fs, paths).await?)
             }
@@ -339,20 +337,6 @@ impl Restoring {
             progress.tasks.push(Task::Finish { paths, is_reported });
         }
         Ok(progress)
-    }
-
-    /// Makes a directory private if its earlier group or mode could show its newer entries to others. Returns whether
-    /// its attributes can then wait for `finish`.
-    async fn close(&self, paths: &Paths, present: &Entry, past: &Entry) -> Result<bool, Refusal> {
-        let may_open = present.gid != past.gid || past.mode & !present.mode & 0o077 != 0;
-        if !present.is_directory() || !may_open || present.uid != past.uid || self.fs.dry_run {
-            return Ok(false);
-        }
-        self.check(paths).await?;
-        let private = AttrChange::mode((past.mode & 0o7000) | 0o700);
-        self.fs.set_attr(&paths.to, private).await?;
-        let closed = self.fs.stat(&paths.to, When::Head).await?;
-        Ok(is_only_more_closed(&closed, past))
     }
 
     async fn finish(&self, paths: &Paths, is_reported: bool) -> Result<Progress, Refusal> {

@@ -335,7 +335,6 @@ fn an_owner_restores_a_directory_without_history() {
     alice.ok("put f /home/d/private");
     let steps = alice.ok(&format!("restore /home/d --at {open} --dry-run"));
     assert!(steps.starts_with("would remove /home/d/private"), "{steps}");
-    alice.ok("chmod 1700 /home/d");
     let before_last = lsn(&alice.ok(&format!("restore /home/d --at {open}"))) - 1;
     let listed = alice.ok(&format!("ls -l /home --at {before_last}"));
     assert!(listed.contains("drwx------"), "{listed}");

@@ -32,6 +32,17 @@ fn a_directory_with_another_group_loses_set_gid() {
     }
 }
 
+#[test]
+fn a_directory_that_has_replaced_the_earlier_one_keeps_its_group() {
+    let (mut rig, gate) = (Rig::new("mkdir /d 777"), gate(dfs_env::Env::real()));
+    rig.alone.caller = user(&gate, "bob");
+    let lsn = rig.run("mkdir /d/e 750, chgrp /d/e 100").end - 1;
+    rig.run("mv /d/e /d/moved, mkdir /d/e 770");
+    rig.restore("/d/e", lsn, "/d/e").unwrap();
+    let attr = rig.tree()["/d/e"].0.attr.unwrap();
+    assert_eq!((attr.gid, attr.mode), (101, 0o750));
+}
+
 /// FOLD-U7
 #[test]
 fn an_owner_undoes_the_return_of_a_read_only_tree() {
