@@ -58,8 +58,10 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
             });
             report("added", &url).after(call, add).await?;
             if let Some(claim) = replaced {
-                call.messages.warning(&format!("warning: this replaces the name claim {claim:?}, so tokens may belong to other users\n  \
-                     do: to keep that claim, repeat the command with it as --name-claim"));
+                call.messages.warning(&format!(
+                    "warning: this replaces the name claim {claim:?}, so tokens may belong to other users\n  \
+                     do: to keep that claim, repeat the command with it as --name-claim"
+                ));
             }
             Ok(())
         }
