@@ -283,10 +283,12 @@ fn a_second_stream_for_the_same_entries_is_refused() {
     assert_eq!(ok(&system, "--profile other repl list -o name"), "demo\n");
     ok(&system, &create("beside other:/demo2 /demo2 --two-way"));
     system.refused(4, create("second /demo2 other:/demo2").split(' '));
-    system.refused(4, "repl delete demo -y --if-lsn 1".split(' '));
-    // The refusal has kept the other end. An interrupted deletion removes only that one.
-    ok(&system, "--profile other pin delete stream/demo -y");
     ok(&system, "repl delete demo -y");
+    ok(&system, &create("second /demo/in other:/demo/in"));
+    system.refused(4, "repl delete second -y --if-lsn 1".split(' '));
+    // The refusal has kept the other end. An interrupted deletion removes only that one.
+    ok(&system, "--profile other pin delete stream/second -y");
+    ok(&system, "repl delete second -y");
     ok(&system, &create("second /demo/in other:/demo/in"));
 }
 
