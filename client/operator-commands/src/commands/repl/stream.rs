@@ -235,10 +235,8 @@ pub(super) async fn delete(call: &Call, name: &str, profile: Option<&str>) -> Ou
         own.peer_profile = profile.to_owned();
     }
     let cluster = number_of(&Box::pin(call.connections.cluster()).await?).await?;
-    let of_source = own
-        .as_ref()
-        .filter(|it| it.cluster == cluster && !it.is_target);
-    let again = match of_source {
+    let original = own.as_ref().filter(|it| it.cluster == cluster);
+    let again = match original.filter(|it| !it.is_target) {
         Some(settings) => Some(Box::pin(Again::of(call, &fs, &pin, settings)).await),
         None => None,
     };
@@ -253,7 +251,7 @@ pub(super) async fn delete(call: &Call, name: &str, profile: Option<&str>) -> Ou
     }
     let fields = json!({ "create_again": again.as_ref().and_then(Again::for_scripts) });
     let mut deleted = Ok(());
-    if let Some(own) = own.as_ref().filter(|it| it.cluster == cluster) {
+    if let Some(own) = original {
         // A deletion that this cluster refuses must not end the stream.
         let trial = fs.with_dry_run(true);
         Box::pin(trial.remove_pin(&id)).await?;
@@ -266,12 +264,10 @@ pub(super) async fn delete(call: &Call, name: &str, profile: Option<&str>) -> Ou
     let lsn = Box::pin(fs.remove_pin(&id)).await?.lsn;
     pins::changed(call, "StreamDeleted", "deleted", &id, fields, lsn)?;
     let advice = format!("Run this in the other cluster: dfsctl pin delete {id}");
-    let Some(own) = &own else {
+    if own.is_none() {
         call.messages
             .note(&format!("the other end may be left. {advice}"));
-        return Ok(());
-    };
-    if own.cluster != cluster {
+    } else if original.is_none() {
         call.messages.note(&format!(
             "the other end stays, because this cluster is a copy, and the original may still use it\n  \
              do: if the original is gone, run this in the other cluster: dfsctl pin delete {id}"
