@@ -85,6 +85,16 @@ impl Replay {
         })
     }
 
+    /// Removes `parent` with everything in it, and returns a new name in it for a store. A task that was just stopped may
+    /// still have the former store open.
+    pub async fn fresh_dir(env: &Env, parent: PathBuf) -> PathBuf {
+        let fresh = parent.join(format!("{:016x}", env.random_u64()));
+        // If this fails, the next call removes it.
+        let removing = move || drop(std::fs::remove_dir_all(parent));
+        env.blocking(removing).await;
+        fresh
+    }
+
     /// Removes the store that a replay has made in this directory, if there is one.
     pub fn remove_store(dir: &Path) -> Result<(), Refusal> {
         let path = dir.join(STORE_DIR);

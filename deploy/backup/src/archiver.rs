@@ -8,6 +8,7 @@ use dfs_env::{Backoff, Env};
 use dfs_fs::{Fs, When};
 use dfs_keys::MasterKeys;
 use dfs_log::SharedLog;
+use dfs_materializer::replay::Replay;
 use dfs_node::config::EncryptionConfig;
 use dfs_wire::{Code, Refusal, v1};
 use parking_lot::Mutex;
@@ -415,9 +416,9 @@ impl Archiver {
             fs: self.cluster.patient.clone(),
             pin: self.pin.clone(),
         };
-        let dir = self.fresh_dir("base").await;
+        let dir = Replay::fresh_dir(&self.env, self.work_dir.join("base")).await;
         let made = Box::pin(base::make(&packer, Sharing::Allowed, Some(dir))).await;
-        self.fresh_dir("base").await;
+        Replay::fresh_dir(&self.env, self.work_dir.join("base")).await;
         match made {
             Ok(made) => {
                 tracing::info!(pin = %self.pin, lsn = made.base.snapshot.lsn, "made the base of backup {number}")
@@ -503,7 +504,7 @@ impl Archiver {
         let Some(number) = self.due_check() else {
             return Ok(());
         };
-        let dir = self.fresh_dir("verify").await;
+        let dir = Replay::fresh_dir(&self.env, self.work_dir.join("verify")).await;
         let verified = Box::pin(verify(
             &self.archive,
             Some(number),
@@ -511,7 +512,7 @@ impl Archiver {
             Snapshots::LeftOut,
         ))
         .await;
-        self.fresh_dir("verify").await;
+        Replay::fresh_dir(&self.env, self.work_dir.join("verify")).await;
         let verified = verified?;
         self.archive.check_present().await?;
         let check = verified.record(&self.archive).await?;
@@ -521,15 +522,6 @@ impl Archiver {
         }
         self.progress.lock().check = Some(check);
         Ok(())
-    }
-
-    /// Empties the directory for one kind of work, and returns a new name in it. An archiver that was just stopped may
-    /// still have the former one open.
-    async fn fresh_dir(&self, kind: &str) -> PathBuf {
-        let parent = self.work_dir.join(kind);
-        let fresh = parent.join(format!("{:016x}", self.env.random_u64()));
-        self.env.blocking(move || remove(&parent)).await;
-        fresh
     }
 }
 

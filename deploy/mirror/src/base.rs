@@ -134,7 +134,7 @@ pub(crate) async fn load(hub: &Arc<Hub>, base: v1::MirrorBase) -> Result<(Replay
         let bytes = next_part(&mut reader, base.id).await?.bytes;
         Ok::<_, Refusal>((!bytes.is_empty()).then_some((bytes, reader)))
     });
-    let dir = hub.fresh_dir("state").await;
+    let dir = Replay::fresh_dir(&hub.env, hub.dir.join("state")).await;
     let replay = Replay::load(&hub.env, Some(dir), parts.boxed()).await?;
     #[cfg(feature = "testing")]
     hub.hooks.note_store(&replay);

@@ -8,6 +8,7 @@ use std::time::Duration;
 use dfs_env::{Backoff, Env, Tasks};
 use dfs_fs::Digest;
 use dfs_log::{Event, Follow, Follower, FrameAt};
+use dfs_materializer::replay::Replay;
 use dfs_wire::{Code, Refusal, v1};
 use futures::future::try_join;
 use tokio::time::Instant;
@@ -167,7 +168,8 @@ async fn reseed(
     hub.note(Job::Copier, Some(&refusal));
     hub.env.sleep(AFTER_SEED.pause(*failed_seeds)).await;
     *failed_seeds = failed_seeds.saturating_add(1);
-    hub.fresh_dir("seed").await; // its store may fill the disk, and this process may never seed again
+    // The store of the seed may fill the disk, and this process may never seed again.
+    Replay::fresh_dir(&hub.env, hub.dir.join("seed")).await;
     hub.step_down(&refusal); // after the pause, because the next copier begins at once
     Err(refusal)
 }

@@ -319,17 +319,6 @@ impl Hub {
             ..of_contact
         }
     }
-
-    /// Empties the directory for one kind of state, and returns a new name in it. A task that was just stopped may still
-    /// have the former one open.
-    pub(crate) async fn fresh_dir(&self, kind: &str) -> PathBuf {
-        let parent = self.dir.join(kind);
-        let fresh = parent.join(format!("{:016x}", self.env.random_u64()));
-        // If this fails, the next call removes it.
-        let removing = move || drop(std::fs::remove_dir_all(parent));
-        self.env.blocking(removing).await;
-        fresh
-    }
 }
 
 /// Returns the refusal for work that another process or a person has overtaken. Such work is repeated without a warning.

@@ -77,7 +77,7 @@ pub(crate) async fn run(
     while !Box::pin(writing.step(hub)).await? {}
     drop(writing);
     tracing::info!(lsn, "the mirror has a whole state of its source");
-    hub.fresh_dir("seed").await;
+    Replay::fresh_dir(&hub.env, hub.dir.join("seed")).await;
     Ok(())
 }
 
@@ -123,7 +123,8 @@ async fn fetch_state(hub: &Arc<Hub>, source: &Arc<Source>) -> Result<State, Refu
         source: source.clone(),
         named_lsn: source.end().await?.last_lsn,
     });
-    let (digest, dir) = (row.digest, hub.fresh_dir("seed").await);
+    let digest = row.digest;
+    let dir = Replay::fresh_dir(&hub.env, hub.dir.join("seed")).await;
     let mut replay = Replay::load(&hub.env, Some(dir), stored_snapshot(extents, row)).await?;
     if replay.stamp().digest != digest {
         let why = "it has another digest than the source has registered";
