@@ -76,25 +76,30 @@ impl Copying<'_> {
         let copies = stream::iter(others.collect::<Vec<_>>());
         let copies = copies.map(|goes| async move { self.one(&goes, is_there).await });
         let mut copies = copies.buffer_unordered(self.jobs);
-        let mut copied = Copied::default();
         while let Some(done) = copies.next().await {
-            match done {
-                Ok(done) => (copied.files, made.lsn) = (copied.files + 1, made.lsn.max(done.lsn)),
-                Err(failure) if stops(&failure) => return Err(failure),
-                Err(failure) => {
-                    copied.failed += 1;
-                    copied.worst = copied.worst.worse(failure.exit);
+            made.copied.files += u64::from(done.is_ok());
+            self.count(done, &mut made)?;
+        }
+        if self.keep && !self.call.options.dry_run {
+            self.settle(&mut made).await?;
+        }
+        Ok(made.copied)
+    }
+
+    /// Counts the outcome of one entry, and reports its failure. Fails if the copy must stop.
+    fn count(&self, done: Outcome<Committed>, made: &mut Made) -> Outcome {
+        match done {
+            Ok(done) => made.copied.lsn = made.copied.lsn.max(done.lsn),
+            Err(failure) if stops(&failure) => return Err(failure),
+            Err(failure) => {
+                made.copied.failed += 1;
+                made.copied.worst = made.copied.worst.worse(failure.exit);
+                if !made.repeats(&failure, self.from.when) {
                     (self.tell)(self.call, &failure);
                 }
             }
         }
-        copied.failed += made.refused.len() as u64;
-        copied.worst = copied.worst.worse(made.worst);
-        copied.lsn = made.lsn;
-        if self.keep && !self.call.options.dry_run {
-            self.settle(made.to_settle, &mut copied).await?;
-        }
-        Ok(copied)
+        Ok(())
     }
 
     /// Makes the directories from the root down. Fails if the root cannot be made.
@@ -105,18 +110,13 @@ impl Copying<'_> {
             if stays || made.refuses(&goes.at) {
                 continue;
             }
-            match self.one(&goes, is_there).await {
-                Ok(done) => {
-                    made.lsn = made.lsn.max(done.lsn);
-                    made.to_settle.push(goes);
-                }
-                Err(failure) if goes.at != self.from.at && !stops(&failure) => {
-                    (self.tell)(self.call, &failure);
-                    made.worst = made.worst.worse(failure.exit);
-                    made.refused.push(goes.at);
-                }
-                Err(failure) => return Err(failure),
+            let done = self.one(&goes, is_there).await;
+            match done {
+                Ok(_) => made.to_settle.push(goes),
+                Err(failure) if goes.at == self.from.at => return Err(failure),
+                Err(_) => made.refused.push(goes.at),
             }
+            self.count(done, &mut made)?;
         }
         Ok(made)
     }
@@ -144,9 +144,9 @@ impl Copying<'_> {
 
     /// Sets the attributes of directories last, because new entries change their times. If this fails for one
     /// directory, continues with the others.
-    async fn settle(&self, made: Vec<Goes>, copied: &mut Copied) -> Outcome {
-        let when = self.from.when;
-        let set = stream::iter(made).map(|Goes { at, entry, to }| async move {
+    async fn settle(&self, made: &mut Made) -> Outcome {
+        let (when, directories) = (self.from.when, std::mem::take(&mut made.to_settle));
+        let set = stream::iter(directories).map(|Goes { at, entry, to }| async move {
             let extended = to.fs.copy_extended(&at, when, &to.at).await;
             let set = to
                 .fs
@@ -156,15 +156,7 @@ impl Copying<'_> {
         });
         let mut set = set.buffer_unordered(self.jobs);
         while let Some(done) = set.next().await {
-            match done.map_err(Failure::from) {
-                Ok(done) => copied.lsn = copied.lsn.max(done.lsn),
-                Err(failure) if stops(&failure) => return Err(failure),
-                Err(failure) => {
-                    copied.failed += 1;
-                    copied.worst = copied.worst.worse(failure.exit);
-                    (self.tell)(self.call, &failure);
-                }
-            }
+            self.count(done.map_err(Failure::from), made)?;
         }
         Ok(())
     }
@@ -228,18 +220,26 @@ fn stops(failure: &Failure) -> bool {
     all.contains(&failure.exit)
 }
 
-/// The directories of the copy.
+/// The progress of the copy of a directory.
 #[derive(Default)]
 struct Made {
     /// Directories that still have to get their attributes.
     to_settle: Vec<Goes>,
     /// Directories that could not be made.
     refused: Vec<Address>,
-    worst: Exit,
-    lsn: u64,
+    copied: Copied,
+    /// A failure has reported that the moment of the source is trimmed.
+    is_trimmed: bool,
 }
 
 impl Made {
+    /// Returns whether a failure says again that the history begins after `when`. A file in a directory without history
+    /// fails with the same code, but at `when`, and its failure names it.
+    fn repeats(&mut self, failure: &Failure, when: When) -> bool {
+        let is_later = matches!(when, When::Lsn(lsn) if failure.lsn > lsn);
+        failure.exit == Exit::Trimmed && is_later && std::mem::replace(&mut self.is_trimmed, true)
+    }
+
     /// Returns whether the entry would go into a directory that could not be made.
     fn refuses(&self, at: &Address) -> bool {
         self.refused.iter().any(|above| above.contains(at))
@@ -252,5 +252,28 @@ impl Goes {
     async fn is_there(&self) -> Outcome<bool> {
         let there = self.to.fs.find(&self.to.at, When::Head).await?;
         Ok(there.is_some_and(|there| there.is_directory()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Exit, Failure, Made, When};
+
+    #[test]
+    fn a_trimmed_moment_is_reported_once_and_hides_no_other_failure() {
+        let mut made = Made::default();
+        for (exit, lsn, repeats) in [
+            (Exit::Trimmed, 5, false),
+            (Exit::Trimmed, 8, false),
+            (Exit::Trimmed, 9, true),
+            (Exit::Trimmed, 5, false),
+            (Exit::Conflict, 9, false),
+        ] {
+            let failure = Failure {
+                lsn,
+                ..Failure::new(exit, "", "", "")
+            };
+            assert_eq!(made.repeats(&failure, When::Lsn(5)), repeats, "{failure:?}");
+        }
     }
 }
