@@ -147,7 +147,7 @@ fn end_left_locks(mount: &Arc<Mount>, state: &mut State, ino: u64) {
         return;
     };
     let handle = NO_HANDLE;
-    if !file.locks.values().any(|used| *used == handle) || *file.waits.closing.borrow() > 0 {
+    if !file.locks.values().any(|it| it.handle == handle) || *file.waits.closing.borrow() > 0 {
         return;
     }
     file.handles += 1;

@@ -23,7 +23,7 @@ use crate::ops::callers::Openers;
 use crate::ops::forgotten::Forgotten;
 use crate::ops::let_go::Releases;
 use crate::ops::list::Listing;
-use crate::ops::locks::LockOwner;
+use crate::ops::locks::{LockOwner, LockState};
 use crate::ops::quota::Reservation;
 use crate::ops::read::{BLOCKS_AHEAD_MAX, Reader};
 use crate::rules::owners::Owners;
@@ -143,13 +143,11 @@ pub(crate) struct OpenFile {
     pub(crate) quota: u64,
     /// Handles up to this number have lost bytes or locks, and answer EIO.
     pub(crate) lost_until: u64,
-    /// The owners of locks with the handles that they have used, and the session of these locks.
-    pub(crate) locks: BTreeMap<LockOwner, u64>,
+    /// The owners of locks, and the session of these locks.
+    pub(crate) locks: BTreeMap<LockOwner, LockState>,
     pub(crate) session: u64,
-    /// All of `locks` got no answer, so no program relies on them.
-    pub(crate) are_locks_in_doubt: bool,
     /// The owners whose lock or unlock is in flight, so that the next process can end their locks too.
-    pub(crate) changing_locks: BTreeMap<LockOwner, u64>,
+    pub(crate) changing_locks: BTreeMap<LockOwner, LockState>,
     pub(crate) waits: Arc<Waits>,
 }
 

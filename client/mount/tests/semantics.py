@@ -911,6 +911,31 @@ def outage(a, b):
 
 
 @promise
+def lock_in_doubt(a, b):
+    """A lock that got no answer on a soft mount costs no unsaved bytes when it ends. If another owner has the lock, the next attempt gets EAGAIN."""
+    soft, _ = mount("doubt", "--soft", "--timeout", "2s", f"/{a.name}")
+    file, other, at_once = opened(soft / "f"), opened(b / "f"), fcntl.LOCK_EX | fcntl.LOCK_NB
+    fcntl.lockf(other, at_once)
+    assert try_flock(file) == 0  # this granted lock has another owner than the unanswered one
+    os.kill(int(sys.argv[2]), signal.SIGSTOP)
+    try:
+        until(lambda: is_stopped(sys.argv[2]))
+        assert error_of(fcntl.lockf, file, at_once) == errno.EIO
+    finally:
+        os.kill(int(sys.argv[2]), signal.SIGCONT)
+    assert error_of(fcntl.lockf, file, at_once) == errno.EAGAIN
+    dfsctl("safemode", "enter", "-y")
+    try:
+        os.write(file, b"kept")
+        assert error_of(os.close, os.dup(file)) == errno.EROFS  # ends only the unanswered lock
+    finally:
+        dfsctl("safemode", "leave", "-y")
+    os.close(file)
+    assert (b / "f").read_bytes() == b"kept"
+    umount(soft)
+
+
+@promise
 def killed_truncate(a, b):
     """A truncate whose process was killed while it waited does not remove what later calls of `write` on that mount add."""
     file = opened(a / "f")

@@ -209,6 +209,9 @@ pub(crate) struct Lock {
     pub(crate) is_flock: bool,
     #[prost(uint64, tag = "3")]
     pub(crate) handle: u64,
+    /// Older builds do not set it, so their locks count as granted.
+    #[prost(bool, tag = "4")]
+    pub(crate) is_in_doubt: bool,
 }
 
 /// A handle of a file, by its number.

@@ -8,7 +8,7 @@ use dfs_wire::Refusal;
 use crate::keeper::records::{self, File, Handle, Lock, Node, Record, Reserved};
 use crate::mount::{Mount, OpenFile, State};
 use crate::ops::list::Listing;
-use crate::ops::locks::{LockOwner, NO_HANDLE};
+use crate::ops::locks::{LockOwner, LockState, NO_HANDLE};
 use crate::ops::open::Opened;
 use crate::rules::notes::Notes;
 use crate::rules::table::{Name, Passed, Past, Table};
@@ -80,10 +80,11 @@ impl Mount {
 
     fn note_of_file(&self, ino: u64, file: &OpenFile) -> File {
         let locks = file.changing_locks.iter().chain(&file.locks);
-        let locks = locks.map(|(by, handle)| Lock {
+        let locks = locks.map(|(by, lock)| Lock {
             owner: by.owner,
             is_flock: by.is_flock,
-            handle: *handle,
+            handle: lock.handle,
+            is_in_doubt: lock.is_in_doubt,
         });
         File {
             has_unsaved: file.unsaved.weight() > 0,
@@ -133,7 +134,11 @@ impl Mount {
             let (owner, is_flock) = (lock.owner, lock.is_flock);
             let is_open = file.adopted.contains_key(&lock.handle);
             let handle = if is_open { lock.handle } else { NO_HANDLE };
-            file.locks.insert(LockOwner { owner, is_flock }, handle);
+            let adopted = LockState {
+                handle,
+                is_in_doubt: lock.is_in_doubt,
+            };
+            file.add_lock(LockOwner { owner, is_flock }, adopted);
         }
         // The earlier process has ended during its release.
         if file.handles == 0 {

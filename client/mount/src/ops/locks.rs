@@ -35,6 +35,31 @@ impl LockOwner {
     }
 }
 
+/// Describes the locks that one owner has on a file.
+#[derive(Clone, Copy)]
+pub(crate) struct LockState {
+    /// The handle that the owner has used last.
+    pub(crate) handle: u64,
+    /// The cluster may have granted a lock, but no program has got that answer, so none relies on it.
+    pub(crate) is_in_doubt: bool,
+}
+
+impl LockState {
+    fn granted(handle: u64) -> LockState {
+        LockState {
+            handle,
+            is_in_doubt: false,
+        }
+    }
+
+    fn in_doubt(handle: u64) -> LockState {
+        LockState {
+            handle,
+            is_in_doubt: true,
+        }
+    }
+}
+
 /// A lock that was set, or an unlock.
 pub(crate) struct Locked {
     pub(crate) opened: Opened,
@@ -44,12 +69,13 @@ pub(crate) struct Locked {
 impl OpenFile {
     /// Returns whether a program may rely on a lock, so that changes of the file must end with it.
     pub(super) fn is_locked(&self) -> bool {
-        !self.locks.is_empty() && !self.are_locks_in_doubt
+        self.locks.values().any(|it| !it.is_in_doubt)
     }
 
-    fn add_lock_in_doubt(&mut self, owner: LockOwner, handle: u64) {
-        self.are_locks_in_doubt = !self.is_locked();
-        self.locks.insert(owner, handle);
+    /// Adds a lock. An owner still relies on a granted lock if a further one is in doubt.
+    pub(crate) fn add_lock(&mut self, owner: LockOwner, mut lock: LockState) {
+        lock.is_in_doubt &= self.locks.get(&owner).is_none_or(|it| it.is_in_doubt);
+        self.locks.insert(owner, lock);
     }
 }
 
@@ -91,7 +117,8 @@ impl Mount {
     fn note_lock_sent(&self, opened: Opened, owner: LockOwner, session: u64) -> Answered {
         self.with(|state| {
             let file = state.noted_file(opened.ino)?;
-            file.changing_locks.insert(owner, opened.handle);
+            file.changing_locks
+                .insert(owner, LockState::in_doubt(opened.handle));
             if file.locks.is_empty() {
                 file.session = session;
             }
@@ -115,7 +142,7 @@ impl Mount {
                 && let Ok(file) = state.noted_file(opened.ino)
             {
                 file.session = session;
-                file.add_lock_in_doubt(owner, opened.handle);
+                file.add_lock(owner, LockState::in_doubt(opened.handle));
             }
         });
     }
@@ -153,8 +180,8 @@ impl Mount {
         }
         let noted = self.with(|state| {
             self.usable(state, opened).map(|file| {
-                (file.session, file.are_locks_in_doubt) = (session, false);
-                file.locks.insert(LockOwner::of(&lock), opened.handle);
+                file.session = session;
+                file.add_lock(LockOwner::of(&lock), LockState::granted(opened.handle));
             })
         });
         if noted.is_err() {
@@ -170,21 +197,21 @@ impl Mount {
             lock.start == 0 && lock.end == u64::MAX,
         );
         // The owner is removed first, because another of its threads may take a lock in the meantime.
-        let handle = self.with(|state| {
+        let before = self.with(|state| {
             let file = state.files.get_mut(&ino)?;
-            let handle = match is_whole {
+            let before = match is_whole {
                 true => file.locks.remove(&owner),
                 false => file.locks.get(&owner).copied(),
             }?;
-            file.changing_locks.insert(owner, handle);
-            Some(handle)
+            file.changing_locks.insert(owner, before);
+            Some(before)
         });
-        let Some(handle) = handle else {
+        let Some(before) = before else {
             return Ok(());
         };
         let unlocked = Box::pin(self.fs.unlock(self.tree(), ino, lock)).await;
         if unlocked.is_err() {
-            self.with(|state| state.file(ino).map(|file| file.locks.insert(owner, handle)))?;
+            self.with(|state| state.file(ino).map(|file| file.add_lock(owner, before)))?;
         }
         self.note_lock_answered(ino, owner);
         unlocked.map_err(errno)
@@ -198,19 +225,20 @@ impl Mount {
     ) -> Answered {
         let owners = self.with(|state| {
             let file = state.files.get(&ino)?;
-            let ended = file.locks.iter().filter(|(it, used)| ends(**it, **used));
-            let owners: Vec<LockOwner> = ended.map(|(owner, _)| *owner).collect();
-            let is_in_use = |owner: &LockOwner| file.locks.get(owner) != Some(&NO_HANDLE);
-            if file.has_failed && file.is_locked() && owners.iter().any(is_in_use) {
+            let ended = file.locks.iter().filter(|(by, it)| ends(**by, it.handle));
+            let owners = Vec::from_iter(ended.map(|(by, it)| (*by, *it)));
+            let is_in_use = |it: &LockState| !it.is_in_doubt && it.handle != NO_HANDLE;
+            if file.has_failed && owners.iter().any(|(_, it)| is_in_use(it)) {
                 self.lose(state, ino, "they cannot be stored, and its locks end");
             }
             Some(owners)
         });
         let mut ended = Ok(());
-        for owner in owners.unwrap_or_default() {
+        for (owner, mut lock) in owners.unwrap_or_default() {
             if let Err(errno) = self.unlock(ino, owner.whole_file()).await {
                 ended = Err(errno);
-                self.with(|state| state.file(ino).map(|it| it.locks.insert(owner, NO_HANDLE)))?;
+                lock.handle = NO_HANDLE;
+                self.with(|state| state.file(ino).map(|it| it.add_lock(owner, lock)))?;
             }
         }
         ended
@@ -219,7 +247,7 @@ impl Mount {
 
 #[cfg(test)]
 mod tests {
-    use super::{LockOwner, OpenFile};
+    use super::{LockOwner, LockState, OpenFile};
 
     #[test]
     fn an_unanswered_lock_does_not_change_whether_a_file_is_locked() {
@@ -227,10 +255,24 @@ mod tests {
         for was_locked in [false, true] {
             let mut file = OpenFile::default();
             if was_locked {
-                file.locks.insert(LockOwner { owner: 1, is_flock }, 2);
+                file.locks
+                    .insert(LockOwner { owner: 1, is_flock }, LockState::granted(2));
             }
-            file.add_lock_in_doubt(LockOwner { owner: 2, is_flock }, 4);
+            file.add_lock(LockOwner { owner: 2, is_flock }, LockState::in_doubt(4));
             assert_eq!(file.is_locked(), was_locked);
         }
+    }
+
+    #[test]
+    fn a_file_is_locked_until_its_last_granted_lock_ends() {
+        let is_flock = false;
+        let [first, second] = [1, 2].map(|owner| LockOwner { owner, is_flock });
+        let mut file = OpenFile::default();
+        file.add_lock(first, LockState::in_doubt(2));
+        file.add_lock(second, LockState::granted(4));
+        file.add_lock(second, LockState::in_doubt(4));
+        assert!(file.is_locked());
+        file.locks.remove(&second);
+        assert!(!file.is_locked());
     }
 }

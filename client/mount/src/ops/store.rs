@@ -49,8 +49,9 @@ impl Mount {
             && !file.locks.is_empty()
             && self.fs.has_session_ended(file.session)
         {
+            let was_locked = file.is_locked();
             file.locks.clear();
-            if !file.are_locks_in_doubt {
+            if was_locked {
                 self.lose(state, ino, "its locks have expired");
             }
             state.unnoted.push(ino);
