@@ -1,6 +1,8 @@
 //! Holds files, as processes hold open files: a held file stays after its last name is removed, until this client
 //! releases it or the session ends.
 
+use std::time::Duration;
+
 use dfs_wire::limits::RELEASED_FILES_MAX;
 use dfs_wire::v1::mutate;
 use dfs_wire::{Refusal, v1};
@@ -9,6 +11,11 @@ use futures::future::join_all;
 use crate::address::Address;
 use crate::entry::Committed;
 use crate::fs::Fs;
+
+/// A refusal may come at once, so a retry without a pause would flood the cluster.
+const RELEASE_AGAIN_AFTER: Duration = Duration::from_secs(10);
+/// The retries keep a dropped client alive, so they must end even if the cluster never answers again.
+const RELEASE_ATTEMPTS_MAX: u32 = 100;
 
 impl Fs {
     /// Holds the file or symlink at `at`. The answer has its inode. `WrongKind` for a directory, `State` while older
@@ -70,7 +77,27 @@ impl Fs {
         self.release_with(tree, inode, &[]).await
     }
 
-    /// Does the same for several files, with one record for up to [`RELEASED_FILES_MAX`] of them.
+    /// Releases a file in the background, with retries, because a session can outlast an outage. The caller must never
+    /// hold the file again: a late retry would end that hold too.
+    pub fn release_later(&self, tree: u64, inode: u64) {
+        let fs = self.clone();
+        self.env().spawn("release", async move {
+            for _ in 0..RELEASE_ATTEMPTS_MAX {
+                if fs.only_session.is_some_and(|it| fs.has_session_ended(it)) {
+                    return;
+                }
+                match Box::pin(fs.release(tree, inode)).await {
+                    Err(refusal) if !refusal.is_final() => {
+                        fs.env().sleep(RELEASE_AGAIN_AFTER).await
+                    }
+                    _ => return,
+                }
+            }
+            tracing::warn!(inode, "a file may be held until its session ends");
+        });
+    }
+
+    /// Releases several files, with one record for up to [`RELEASED_FILES_MAX`] of them.
     pub async fn release_all(&self, tree: u64, inodes: &[u64]) -> Result<(), Refusal> {
         for group in inodes.chunks(RELEASED_FILES_MAX) {
             let (first, others) = (group[0], &group[1..]);

@@ -62,8 +62,10 @@ impl Fs {
             Ok(_) => Box::pin(copying.copy_as(unnamed, When::Head, at, copy)).await,
             Err(refusal) => Err(unprepared(at, refusal)),
         };
-        // If this fails, the end of the session releases the file.
-        let _ = Box::pin(preparing.release(at.tree(), inode)).await;
+        let released = Box::pin(preparing.release(at.tree(), inode)).await;
+        if released.is_err_and(|it| !it.is_final()) {
+            preparing.release_later(at.tree(), inode);
+        }
         done
     }
 

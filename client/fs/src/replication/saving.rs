@@ -82,10 +82,7 @@ impl Drop for Unnamed {
     fn drop(&mut self) {
         // The release runs in the background, because the cluster may not answer. The end of the session releases the file too.
         if Handle::try_current().is_ok() {
-            let (fs, inode) = (self.fs.clone(), self.inode);
-            self.fs.env().spawn("release", async move {
-                let _ = Box::pin(fs.release(MAIN_TREE, inode)).await;
-            });
+            self.fs.release_later(MAIN_TREE, self.inode);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Tests the release of several held files.
+//! Tests the release of held files.
 
 use dfs_fs::MAIN_TREE;
 use dfs_wire::limits::RELEASED_FILES_MAX;
@@ -18,4 +18,17 @@ async fn each_file_is_released_once_even_by_a_primary_that_knows_no_groups() {
         assert_eq!(state.namespace.released, inodes);
         assert_eq!(state.namespace.mutations, records);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_release_in_the_background_outlasts_an_outage() {
+    let cluster = Cluster::new();
+    let fs = cluster.fs().await;
+    let fs = fs.in_session(fs.session().await.unwrap());
+    cluster.state.lock().silent = [true; 2];
+    fs.release_later(MAIN_TREE, 100);
+    fs.env().sleep(2 * fs.config().timeout).await;
+    cluster.state.lock().silent = [false; 2];
+    fs.env().sleep(2 * fs.config().timeout).await;
+    assert_eq!(cluster.state.lock().namespace.released, [100]);
 }
