@@ -145,7 +145,8 @@ impl Who<'_> {
             || present.iter().find(is_it) == wanted.iter().find(is_it)
     }
 
-    /// Returns whether the user may remove everything below a directory (FOLD-M3).
+    /// Returns whether the user may remove everything below a directory (FOLD-M3). Also returns false if there are too many
+    /// entries to check, because a refusal would end the whole undo.
     pub(crate) fn may_empty(
         self,
         planning: Planning<'_>,

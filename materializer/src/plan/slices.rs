@@ -17,16 +17,14 @@ pub(crate) enum MapOf {
 }
 
 /// Returns whether a request asks for fewer copies of slices or buckets, which frees space in the stores (FOLD-T5).
-pub(crate) fn lowers_copies(planning: Planning<'_>, request: &v1::Mutate) -> bool {
-    let Some(v1::mutate::Op::ChangeShards(op)) = &request.op else {
-        return false;
-    };
+pub(crate) fn lowers_copies(planning: Planning<'_>, op: &v1::ChangeShards) -> bool {
+    // The value 0 means a copy on every materializer, so it counts as the highest number.
     let (of, copies) = match op.change {
         Some(Change::SliceCopies(copies @ 1..)) => (MapOf::Slices, copies),
         Some(Change::BucketCopies(copies @ 1..)) => (MapOf::Buckets, copies),
         _ => return false,
     };
-    // With 0 copies, every materializer stores everything. The plan reports an error.
+    // The plan of the request reads the same map, and handles a failure to read it.
     of.current(planning)
         .is_ok_and(|map| map.copies == 0 || copies < map.copies)
 }

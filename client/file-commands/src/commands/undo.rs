@@ -106,7 +106,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
             counts.add(*outcome);
             let (word, why) = match undo.keeps_copy(step) {
                 true => (words_of(*outcome).0, why_kept(step.kind())),
-                false => words_of(*outcome),
+                false => words_of_step(step, *outcome),
             };
             if let Some(line) = line_of(step, *outcome, why, call.options.dry_run) {
                 items.push(&line, fields_of(step, word))?;
@@ -193,7 +193,7 @@ impl Counts {
             (
                 self.denied,
                 Exit::Denied,
-                "you lack a permission that this needs, or an object is locked",
+                "you lack a permission that this needs, or an object is locked, or a restored directory is too large to check",
                 "Ask an administrator to run this command. Nobody can undo the put of an object while it is locked",
             ),
             (
@@ -256,6 +256,18 @@ fn words_of(outcome: UndoOutcome) -> (&'static str, &'static str) {
     }
 }
 
+/// Does the same for one step. The primary also denies the removal of a tree that is too large to check (FOLD-U7).
+fn words_of_step(step: &UndoStep, outcome: UndoOutcome) -> (&'static str, &'static str) {
+    let (word, why) = words_of(outcome);
+    match outcome {
+        UndoOutcome::Denied if step.with_entries => (
+            word,
+            "it has too many entries to check, or you lack the permission, or an object is locked",
+        ),
+        _ => (word, why),
+    }
+}
+
 /// Returns `None` for a step that needs no line.
 fn line_of(step: &UndoStep, outcome: UndoOutcome, why: &str, dry_run: bool) -> Option<String> {
     let did = match outcome {
@@ -302,4 +314,21 @@ fn fields_of(step: &UndoStep, outcome: &str) -> Value {
         }
     }
     fields
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{UndoOutcome, UndoStep, words_of_step};
+
+    #[test]
+    fn only_a_whole_tree_may_be_denied_for_its_size() {
+        for with_entries in [false, true] {
+            let step = UndoStep {
+                with_entries,
+                ..UndoStep::default()
+            };
+            let (word, why) = words_of_step(&step, UndoOutcome::Denied);
+            assert_eq!((word, why.contains("too many")), ("denied", with_entries));
+        }
+    }
 }

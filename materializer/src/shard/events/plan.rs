@@ -105,7 +105,7 @@ impl<A> Shard<A> {
             ..context(op, primary, &self.control.settings)
         };
         let (is_asked_only, is_awaited) = (slot.is_none(), !op.waiters.is_empty());
-        let is_privileged = makes_room(request) || plan::slices::lowers_copies(planning, request);
+        let is_privileged = makes_room(planning, request);
         let mut ids = primary.ids.clone();
         let planned = match source {
             Some(earlier) => earlier.plan(planning, request, &context, &mut ids),
@@ -227,7 +227,7 @@ fn time_us(clocks: Clocks, request: &v1::Mutate) -> u64 {
 
 /// FOLD-T5: returns whether the request frees space, as a shorter retention does. Such a request is accepted even if
 /// there is no space. So is a change of users: full disks must not keep a stolen key valid.
-fn makes_room(request: &v1::Mutate) -> bool {
+fn makes_room(planning: Planning<'_>, request: &v1::Mutate) -> bool {
     use v1::change_object::Change;
     use v1::mutate::Op;
     if let Some(Op::SetLock(op)) = &request.op {
@@ -236,6 +236,9 @@ fn makes_room(request: &v1::Mutate) -> bool {
     }
     if let Some(Op::ChangeRules(op)) = &request.op {
         return op.is_release();
+    }
+    if let Some(Op::ChangeShards(op)) = &request.op {
+        return plan::slices::lowers_copies(planning, op);
     }
     if let Some(Op::ChangePin(op)) = &request.op {
         return !matches!(op.change, Some(v1::change_pin::Change::Create(_)));
@@ -260,7 +263,8 @@ fn makes_room(request: &v1::Mutate) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{Clocks, time_us};
+    use super::{Clocks, Planning, time_us};
+    use crate::alone::Alone;
     use dfs_wire::v1::{self, mutate::Op};
 
     #[test]
@@ -269,7 +273,12 @@ mod tests {
             op: Some(Op::CancelJob(v1::CancelJob::default())),
             ..v1::Mutate::default()
         };
-        assert!(super::makes_room(&cancel));
+        let alone = Alone::new();
+        let planning = Planning {
+            overlay: &alone.overlay,
+            folded: alone.snapshot(),
+        };
+        assert!(super::makes_room(planning, &cancel));
     }
 
     #[test]
