@@ -553,7 +553,13 @@ fn unwell(
         }
         Err(refusal) => {
             let otherwise = format!("dfsctl node remove materializer/{id}");
-            let act = again(&member.address, &otherwise);
+            let act = match slices::irreplaceable(seen, id) {
+                Some(why) => format!(
+                    "start its process at {} again, and do not remove it: {why}",
+                    member.address
+                ),
+                None => again(&member.address, &otherwise),
+            };
             (format!("materializer of node {id}: {refusal}"), act)
         }
         Ok(reply) if reply.awaits_log => (
@@ -584,9 +590,7 @@ fn unwell(
 /// another one serves.
 fn replace(seen: &Seen, id: u64) -> String {
     let unreadable = log::unreadable(seen);
-    let history = seen.status.sequencer.history.as_ref();
-    let has_snapshot = history.is_some_and(|history| !history.snapshots.is_empty());
-    match unreadable.is_empty() || has_snapshot {
+    match log::can_compute_state(seen) {
         true => format!(
             "start it with an empty data directory, and keep the old one until it serves; then dfsctl node remove \
              materializer/{id}"

@@ -254,6 +254,22 @@ impl<'a> Slices<'a> {
         stored.filter(|place| holders(*place) == others).count()
     }
 
+    /// Counts the slices of which a node may have the last copy. A node that is away may have any slice, because the map
+    /// soon gives its share to others (FOLD-D6).
+    pub(crate) fn last_copies(&self, node_id: u64) -> usize {
+        let Some(own) = self.shares.iter().find(|it| it.member.node_id == node_id) else {
+            return 0;
+        };
+        let may_have = |place: &u32| {
+            own.held.is_none_or(|held| held.contains(place)) || own.partly_held.contains(place)
+        };
+        let others = self.shares.iter().filter(|it| it.member.node_id != node_id);
+        let elsewhere: BTreeSet<u32> = others.filter_map(|it| it.held).flatten().copied().collect();
+        (0..self.map.slices.len() as u32)
+            .filter(|place| may_have(place) && !elsewhere.contains(place))
+            .count()
+    }
+
     /// Counts the buckets that have too few running holders to confirm a deletion (FOLD-H6).
     pub(crate) fn unconfirmed(&self) -> usize {
         let short = self.short().into_iter();

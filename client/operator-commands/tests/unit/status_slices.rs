@@ -1,7 +1,8 @@
 //! Tests which reports of slices are a problem.
+use super::super::problems::slices::irreplaceable;
 use super::super::slices::{Divided, Slices};
 use super::super::{Health, Seen, health};
-use super::{seen, whats};
+use super::{closed_stripe, seen, whats};
 use dfs_wire::{Code, Refusal, v1};
 
 /// Returns a cluster with three materializers, which hold these of two slices. Node 0 is to store only the second.
@@ -138,4 +139,27 @@ fn nobody_is_advised_to_start_a_replaced_holder() {
     seen.status.materializers[2].1 =
         Err(Refusal::new(Code::Absent, "node 2", "it has been replaced"));
     assert!(!advises(&seen, "start or repair") && advises(&seen, "node remove materializer/2"));
+}
+
+#[test]
+fn the_last_holder_is_needed_until_a_snapshot_replaces_the_unreadable_log() {
+    // The map has already given the first slice of node 0 to others. Only node 1 reports the second.
+    let mut seen = holding([&[0], &[1], &[]]);
+    kill(&mut seen, 0);
+    let needed = |seen: &Seen| [0, 1, 2].map(|id| irreplaceable(seen, id).is_some());
+    assert_eq!(needed(&seen), [false; 3]);
+    seen.status.sequencer.stripes = vec![closed_stripe(v1::StripeReach::Away)];
+    for (lsn, is_needed) in [(5, true), (10, false)] {
+        let snapshot = v1::SnapshotRow {
+            lsn,
+            ..Default::default()
+        };
+        seen.status.sequencer.history = Some(v1::HistoryAnswer {
+            snapshots: vec![snapshot],
+            ..Default::default()
+        });
+        assert_eq!(needed(&seen), [is_needed, is_needed, false]);
+        let status = super::super::to_json(&seen).to_string();
+        assert_eq!(status.contains("node remove materializer/0"), !is_needed);
+    }
 }

@@ -5,8 +5,10 @@ use super::list::{all_named, one};
 use super::named::Named;
 use super::refusals;
 use super::row::{Row, State, rows};
+use crate::status::Seen;
 use crate::status::gather::{gather, patiently};
 use crate::status::problems::groups::alone_without;
+use crate::status::problems::slices::irreplaceable;
 use crate::status::slices::{Divided, Slices};
 use dfs_cli::ask;
 use dfs_cli::call::Call;
@@ -17,7 +19,7 @@ use dfs_rpc::leading::Dial;
 use dfs_rpc::roles::Sequencer;
 use dfs_wire::v1::admin_answer::Answer;
 use dfs_wire::v1::admin_request::Op;
-use dfs_wire::{Code, Refusal, v1};
+use dfs_wire::{CONTROL_SHARD, Code, Refusal, v1};
 use serde_json::json;
 use std::io::{IsTerminal, stdin};
 use std::sync::Arc;
@@ -55,16 +57,7 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let row = one(call, &status, &args.name).await?;
     let name = row.name.to_string();
     let removal = removal(&row.name, &args)?;
-    let loss = match call.options.dry_run || stdin().is_terminal() {
-        true => would_be_lost(&group, &row.name).await,
-        false => v1::Loss::default(),
-    };
-    for note in Box::pin(last_slices(&group, &row.name))
-        .await
-        .unwrap_or_default()
-    {
-        call.messages.note(&note);
-    }
+    let loss = Box::pin(check_loss(&group, &row.name, &args)).await?;
     if call.options.dry_run {
         match row.name {
             Named::Sequencer(id) => refusals::of_sequencer(&status, id, args.force)?,
@@ -254,12 +247,50 @@ async fn left_alone(group: &Group<'_>, unit: u64) -> String {
     }
 }
 
-/// Warns of slices and buckets that too few other materializers store. They are not lost, because the log has them (FOLD-D5).
-async fn last_slices(group: &Group<'_>, name: &Named) -> Option<Vec<String>> {
-    let (Named::Materializer(id) | Named::Node(id)) = *name else {
-        return None;
+/// Returns the loss that a dry run shows, or that a person at a terminal must confirm. The sequencer knows no slices or
+/// buckets, so their loss is refused here.
+async fn check_loss(group: &Group<'_>, name: &Named, args: &Args) -> Outcome<v1::Loss> {
+    let call = group.call;
+    let loss = match call.options.dry_run || stdin().is_terminal() {
+        true => would_be_lost(group, name).await,
+        false => v1::Loss::default(),
     };
-    let seen = gather(&group.call.env, &group.connector).await.ok()?;
+    let (Named::Materializer(id) | Named::Node(id)) = *name else {
+        return Ok(loss);
+    };
+    let Ok(seen) = gather(&call.env, &group.connector).await else {
+        return Ok(loss);
+    };
+    let Some(why) = irreplaceable(&seen, id) else {
+        for note in last_slices(&seen, name, id) {
+            call.messages.note(&note);
+        }
+        return Ok(loss);
+    };
+    // The sequencer has the same name for the last state, so one `--give-up` passes both checks.
+    let state = format!("shard:{CONTROL_SHARD}");
+    let may_continue = match &args.give_up {
+        Some(given) => *given == state,
+        None => stdin().is_terminal(),
+    };
+    if !may_continue && !call.options.dry_run {
+        let why = format!("{why}; its name is {state}");
+        let refusal = Refusal::new(Code::State, format!("node {id}"), why);
+        let advice = "Start it with its directory if it is away, and save the tree first: dfsctl log snapshot";
+        return Err(refusal.advice(advice).into());
+    }
+    Ok(match loss.told.is_empty() {
+        true => v1::Loss {
+            name: state,
+            told: why,
+            ..v1::Loss::default()
+        },
+        false => loss,
+    })
+}
+
+/// Warns of slices and buckets that too few other materializers store. They are not lost, because the log has them (FOLD-D5).
+fn last_slices(seen: &Seen, name: &Named, id: u64) -> Vec<String> {
     let note = |slices: Slices<'_>| {
         let alone = slices
             .of
@@ -276,7 +307,7 @@ async fn last_slices(group: &Group<'_>, name: &Named) -> Option<Vec<String>> {
         ))
     };
     // The only replica of a cluster decides alone.
-    let buckets = Slices::of(&seen, Divided::BlockMap).filter(|it| it.replicas() > 2);
+    let buckets = Slices::of(seen, Divided::BlockMap).filter(|it| it.replicas() > 2);
     let unconfirmed = buckets.map(|it| it.shared_with(id, 1)).filter(|it| *it > 0);
     let unconfirmed = unconfirmed.map(|count| {
         let buckets = Divided::BlockMap.counted(count);
@@ -286,12 +317,10 @@ async fn last_slices(group: &Group<'_>, name: &Named) -> Option<Vec<String>> {
             Divided::BlockMap.command()
         )
     });
-    Some(
-        Slices::all(&seen)
-            .filter_map(note)
-            .chain(unconfirmed)
-            .collect(),
-    )
+    Slices::all(seen)
+        .filter_map(note)
+        .chain(unconfirmed)
+        .collect()
 }
 
 /// Says how to find the files of the extents that would be lost. A refusal of the sequencer says this in its advice.

@@ -65,6 +65,18 @@ pub(crate) fn unreadable(seen: &Seen) -> String {
     }
 }
 
+/// Returns whether the newest snapshot and the readable log are enough to compute the state again.
+pub(super) fn can_compute_state(seen: &Seen) -> bool {
+    let history = seen.status.sequencer.history.iter();
+    let saved_lsn = history.flat_map(|it| &it.snapshots).map(|it| it.lsn).max();
+    let stripes = seen.status.sequencer.stripes.iter();
+    stripes
+        .filter_map(|stripe| lack(seen, stripe))
+        .filter(|(lack, _)| !matches!(lack, Lack::OneLeft(_)))
+        .flat_map(|(_, ranges)| ranges)
+        .all(|(_, last)| saved_lsn.is_some_and(|lsn| lsn > last))
+}
+
 /// Returns whether the unit lacks records that no unit has. Then a repair is impossible.
 pub(crate) fn is_beyond_repair(seen: &Seen, answer: &v1::UnitStatusAnswer) -> bool {
     let stripes = seen.status.sequencer.stripes.iter();

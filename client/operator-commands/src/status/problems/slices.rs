@@ -1,5 +1,5 @@
 //! Finds slices and buckets that too few running materializers store (FOLD-D5, FOLD-D6, FOLD-H4).
-use super::Problem;
+use super::{Problem, log};
 use crate::status::Seen;
 use crate::status::slices::{Divided, Slices, State};
 
@@ -41,6 +41,19 @@ pub(crate) fn of(slices: &Slices<'_>) -> Vec<Problem> {
         found.push(Problem::of(what).act(advice(slices, &short, otherwise)));
     }
     found
+}
+
+/// Describes the slices and buckets that may be lost with a materializer, because the log no longer has them.
+pub(crate) fn irreplaceable(seen: &Seen, node_id: u64) -> Option<String> {
+    let last = Slices::all(seen).filter_map(|slices| {
+        let count = slices.last_copies(node_id);
+        (count > 0).then(|| slices.of.counted(count))
+    });
+    let last = Vec::from_iter(last).join(" and ");
+    (!last.is_empty() && !log::can_compute_state(seen)).then(|| {
+        let lsns = log::unreadable(seen);
+        format!("it may have the last copy of {last}, and {lsns} of the log cannot be read")
+    })
 }
 
 /// Returns no advice if the slices have other nodes already. A replaced node has a problem of its own, with advice.
