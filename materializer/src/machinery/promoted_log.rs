@@ -15,12 +15,18 @@ use crate::view::Snapshot;
 /// All processes should be stopped when the log is promoted. This check is for a process that was not stopped.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 
-/// Waits until the sequencer answers.
+/// Waits until the sequencer answers. Returns the last renewal of the log, unless it is a restore.
 ///
 /// # Errors
 /// TRIMMED: the log does not continue from this state.
-pub(super) async fn check(hub: &RoleHub, folded: &Snapshot) -> Result<(), Refusal> {
-    check_against(&load::history(hub).await?, folded)
+pub(super) async fn check(
+    hub: &RoleHub,
+    folded: &Snapshot,
+) -> Result<Option<v1::Renewal>, Refusal> {
+    let mut history = load::history(hub).await?;
+    check_against(&history, folded)?;
+    let last = history.renewals.pop();
+    Ok(last.filter(|it| it.former_cluster_id.is_empty()))
 }
 
 /// Runs until the role ends.

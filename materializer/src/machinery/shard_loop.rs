@@ -166,7 +166,7 @@ impl ShardLoop {
     async fn connect(&mut self) -> Result<Follower, Refusal> {
         let applied = self.folder.stamp().lsn;
         let env = self.hub.env.clone();
-        promoted_log::check(&self.hub, self.folder.snapshot()).await?;
+        let promotion = promoted_log::check(&self.hub, self.folder.snapshot()).await?;
         loop {
             let next_lsn = match self.hub.end().await {
                 Ok(end) if end.next_lsn <= applied => {
@@ -191,7 +191,10 @@ impl ShardLoop {
                 Err(refusal) if refusal.is_retryable() => env.sleep(TURN).await,
                 Err(refusal) => return Err(refusal),
                 Ok(follower) => {
-                    self.step(Input::Followed { next_lsn })?;
+                    self.step(Input::Followed {
+                        next_lsn,
+                        promotion,
+                    })?;
                     return Ok(follower);
                 }
             }

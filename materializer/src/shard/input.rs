@@ -29,6 +29,8 @@ pub(crate) enum Input<A> {
     /// The log is read from here on. Everything before its current end is old.
     Followed {
         next_lsn: u64,
+        /// The last renewal of the log, unless it is a restore.
+        promotion: Option<v1::Renewal>,
     },
     /// The log cannot be read further, until an input says that it is followed again.
     Unreadable,

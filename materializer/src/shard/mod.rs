@@ -146,6 +146,8 @@ pub(crate) struct Shard<A> {
 struct LogSeen {
     /// The end of the log when it was first requested. Everything before it is old.
     end_at_start: Option<u64>,
+    /// The last renewal of the log, unless it is a restore.
+    promotion: Option<v1::Renewal>,
     /// True if the log cannot be read further.
     is_unreadable: bool,
 }
@@ -246,9 +248,13 @@ impl<A> Shard<A> {
         );
         match input {
             Input::ExternalState(external) => self.external = external,
-            Input::Followed { next_lsn } => {
+            Input::Followed {
+                next_lsn,
+                promotion,
+            } => {
                 self.log = LogSeen {
                     end_at_start: Some(next_lsn),
+                    promotion,
                     is_unreadable: false,
                 };
             }

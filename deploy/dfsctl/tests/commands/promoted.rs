@@ -233,6 +233,8 @@ fn a_directory_that_an_earlier_promotion_has_lacked_is_refused() {
     copy_directory(&unit, &early);
     story.up();
     story.put("/given-up");
+    let inode = |system: &System, line: &str| system.json(line)["inode"].as_u64().expect(line);
+    let lost = inode(&story.system, "stat /given-up");
     story.system.ok(["dev", "down"]);
     story.move_sequencer("lost");
     std::fs::rename(&unit, late).expect("moved");
@@ -241,6 +243,10 @@ fn a_directory_that_an_earlier_promotion_has_lacked_is_refused() {
     let again = "offline log promote late --old dev/sequencer-1 --to new/sequencer-1";
     let said = story.system.refused(2, again.split(' '));
     assert!(said.contains("promoted without it"), "{said}");
+    // A client that has kept running still uses the ids of the lost records.
+    story.up();
+    story.system.ok(["mkdir", "/new"]);
+    assert!(inode(&story.system, "stat /new") > lost + 1);
 }
 
 /// Each record is on two of three units.

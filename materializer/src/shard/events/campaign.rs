@@ -3,7 +3,7 @@
 use crate::control::terms::{self, Claim};
 use crate::control::{Control, formats};
 use crate::failure::Failure;
-use crate::plan::{Ids, Overlay, control, shards};
+use crate::plan::{Ids, Overlay, control, lineage, shards};
 use crate::shard::node_role::{Lock, NodeRole, Primary};
 use crate::shard::records::Lane;
 use crate::shard::{Action, Appending, Note, Shard, Task};
@@ -96,10 +96,14 @@ impl<A> Shard<A> {
             Claim::OtherShard { shard, prev_term } => shards::term_started(shard, prev_term, owner),
             Claim::Campaign { prev_term, .. } => {
                 let replicas = state::replicas(&self.folded, shard)?;
-                match replicas.contains(&owner.node_id) {
+                let mut term = match replicas.contains(&owner.node_id) {
                     true => control::term_started(shard, prev_term, owner),
                     false => control::term_taken_over(shard, prev_term, owner),
+                };
+                if self.predates_promotion(prev_term) {
+                    lineage::skip_ids(&mut term, Ids::resume(&self.folded, shard)?);
                 }
+                term
             }
         };
         let draft = Draft {
@@ -118,6 +122,14 @@ impl<A> Shard<A> {
             draft,
         });
         Ok(())
+    }
+
+    /// Returns whether the last folded term may have begun before the log was promoted. If its record had no stamp, it
+    /// has the log time of the promotion.
+    fn predates_promotion(&self, term: u64) -> bool {
+        let folded_us = self.folded.stamp.log_time_us;
+        let promotion = self.log.promotion.as_ref();
+        promotion.is_some_and(|it| term < it.from_lsn || folded_us <= it.log_time_us)
     }
 
     /// FOLD-T2: this node becomes the primary when its own `TermStarted` is folded. FOLD-S1: all leases start again.

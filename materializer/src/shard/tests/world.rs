@@ -157,7 +157,10 @@ impl World {
             ["the", "log", "is", "followed"] => {
                 let next_lsn = self.folder.stamp().lsn + 1;
                 self.look(|external| external.stuck = None);
-                self.step(Input::Followed { next_lsn });
+                self.step(Input::Followed {
+                    next_lsn,
+                    promotion: None,
+                });
                 self.turn(0);
             }
             ["the", "log", "cannot", "be", "read"] => {
