@@ -69,6 +69,12 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         .map(|dir| dir.display().to_string())
         .collect();
     let (last_lsn, lost) = (promoted.next_lsn - 1, promoted.given_up);
+    if !lost.is_empty() {
+        call.messages.note(
+            "warning: running clients may have seen lost records, and then refuse the older state\n  \
+             do: stop mounts, gateways and other clients before you start the cluster, and start them again afterwards",
+        );
+    }
     let losses = match lost.is_empty() {
         true => "nothing is lost".to_owned(),
         false => format!("lost: {}", lost.join(" ")),

@@ -276,6 +276,10 @@ fn units_that_may_have_the_rest_are_named() {
     for name in &names[1..] {
         assert!(output.contains(&format!("--give-up {name}")), "{output}");
     }
+    let lossy = format!("one --dry-run --give-up {}", names[1..].join(" --give-up "));
+    let words = promote.into_iter().chain(lossy.split(' ')).chain(to);
+    let said = host.system.run(words).stderr;
+    assert!(said.contains("stop mounts, gateways"), "{said}");
     let dry = ["one", "three", "--dry-run"];
     let said = host
         .system
