@@ -30,6 +30,8 @@ impl SequencerRole {
                         changed = metrics.changed() => changed.ok()?,
                         changed = applied.changed() => changed.ok()?,
                         changed = members.changed() => changed.ok()?,
+                        // The progress that members report wakes none of these.
+                        () = env.sleep(TELL_EVERY) => {}
                     }
                     env.sleep(TELL_EVERY).await;
                 }

@@ -47,6 +47,7 @@ impl Campaign {
         let mut metrics = self.group.server_metrics();
         let mut round = self.round();
         loop {
+            self.switch_ticks();
             match self.part() {
                 Part::None => {
                     if metrics.changed().await.is_err() {
@@ -72,6 +73,16 @@ impl Campaign {
             }
             (round.from, round.more) = (self.env.now(), self.by_chance());
         }
+    }
+
+    /// Turns the timer of openraft off while the group has no other member. It fires 100 times a second, and only sends
+    /// heartbeats.
+    fn switch_ticks(&self) {
+        let metrics = self.group.server_metrics();
+        let membership = metrics.borrow_watched().membership_config.clone();
+        let voter = self.standing.voter();
+        let has_others = membership.nodes().any(|(id, _)| *id != voter);
+        self.group.runtime_config().tick(has_others);
     }
 
     fn part(&self) -> Part {
