@@ -2,6 +2,7 @@
 //! types that.
 use crate::system::{Ended, System, assert_equal_trees, lsn, pause};
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -154,15 +155,28 @@ fn with_files() -> System {
     system
 }
 
+/// Counts the operations since an LSN whose first record makes a snapshot, and whose last record deletes it.
+fn safeguarded(system: &System, since: u64) -> usize {
+    let log = system.steps(&format!("log tail --from {since} --limit 10000 -o jsonl"));
+    let mut operations: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for line in log.lines() {
+        let record: serde_json::Value = serde_json::from_str(line).expect("JSON");
+        if let Some(id) = record["operation"].as_str() {
+            operations.entry(id.to_owned()).or_default().push(line);
+        }
+    }
+    let is_safeguarded = |records: &Vec<&str>| {
+        let deleted = records.iter().position(|it| it.contains("PinRemoved"));
+        records[0].contains("PinSet") && deleted == Some(records.len() - 1)
+    };
+    operations.into_values().filter(is_safeguarded).count()
+}
+
 #[test]
 fn renamed_files_survive_a_restore_and_its_undo_where_history_is_off() {
     let system = with_files();
-    for n in 0..1000 {
-        std::fs::create_dir(system.path(&format!("many/0{n}"))).expect("made");
-    }
     let before =
         lsn(&system.steps("mkdir /db; retention set /db --history off; put many /db/tables"));
-    // The empty directories come first, and give the cluster time to free what was removed.
     system.steps("mv /db/tables /db/oops; gc run");
     let restored = system.run(format!("restore /db --at {before}").split(' '));
     assert_eq!(restored.code, 0, "{}", restored.stderr);
@@ -180,6 +194,8 @@ fn renamed_files_survive_a_restore_and_its_undo_where_history_is_off() {
     system.steps("mv /db/a /db/old; mv /db/z /db/a; gc run");
     system.steps(&format!("cp /db/a@{last} /other@{last} /db/z@{last} /db/"));
     assert!(system.steps("cat /db/z") == "11".repeat(35_000));
+    // The restore, the undo, the sync and the copy may end before the cluster would have freed anything.
+    assert_eq!(safeguarded(&system, before), 4);
     assert_ne!(
         system.run(format!("cp -n /db@{last} /db").split(' ')).code,
         0
