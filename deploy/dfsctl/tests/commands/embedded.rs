@@ -33,7 +33,12 @@ fn at(path: &str) -> Address {
 
 /// Returns bytes that differ for each size.
 fn bytes(size: usize) -> Vec<u8> {
-    (0..size).map(|i| (i * 31 + i / 251 + size) as u8).collect()
+    // The pattern repeats, and copying is much faster than computing it without optimization.
+    const PERIOD: usize = 251 * 256;
+    let period = (0..PERIOD.min(size)).map(|i| (i * 31 + i / 251 + size) as u8);
+    let mut bytes = Vec::from_iter(period).repeat(size.div_ceil(PERIOD));
+    bytes.truncate(size);
+    bytes
 }
 
 async fn put(fs: &Fs, path: &str, size: usize) -> u64 {

@@ -93,11 +93,6 @@ fn a_large_tree_is_removed_in_parts() {
         alice.system.write(&format!("t/large/{number}"), "");
     }
     alice.system.write("t/large/sub/f", "");
-    alice.ok("put t /home/t");
-    let before = lsn(&alice.ok("mkdir /home/before"));
-    alice.ok("rm -r -y /home/t");
-    assert!(lsn(&alice.ok("mkdir /home/after")) > before + FILES);
-    assert_eq!(alice.run("stat /home/t").code, 3);
 
     // Another tree takes the path between two parts.
     alice.ok("put t /home/t");
@@ -112,6 +107,13 @@ fn a_large_tree_is_removed_in_parts() {
     drop(paused);
     assert_ne!(removing.wait().expect("it ends").success(), was_running);
     alice.ok("stat /home/t/large/999");
+
+    // Only the files that were removed are stored again.
+    alice.ok("sync t /home/old");
+    let before = lsn(&alice.ok("mkdir /home/before"));
+    alice.ok("rm -r -y /home/old");
+    assert!(lsn(&alice.ok("mkdir /home/after")) > before + FILES);
+    assert_eq!(alice.run("stat /home/old").code, 3);
 }
 
 #[test]

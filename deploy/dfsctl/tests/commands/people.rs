@@ -111,10 +111,8 @@ fn write(dice: &mut Dice, path: &Path) {
         return sparse.set_len(9 << 20).expect("set");
     }
     let (length, first) = (dice.one(&SIZES), dice.below(200));
-    let bytes: Vec<u8> = (first..first + length)
-        .map(|i| (i * 7 % 251) as u8)
-        .collect();
-    fs::write(path, bytes).expect("written");
+    let period = Vec::from_iter((first..first + 251).map(|i| (i * 7 % 251) as u8));
+    fs::write(path, &period.repeat(length / 251 + 1)[..length]).expect("written");
 }
 
 /// Sets a mode and a time: before 1970, in whole seconds, or with nanoseconds.

@@ -52,7 +52,7 @@ fn write_sparse(tar: &mut impl Read, path: &Path, size: u64) {
     let mut block = [0; BLOCK];
     for at in (0..size).step_by(BLOCK) {
         tar.read_exact(&mut block).expect("whole");
-        if block.iter().any(|byte| *byte != 0) {
+        if block != [0; BLOCK] {
             let length = BLOCK.min((size - at) as usize);
             file.seek(SeekFrom::Start(at)).expect("in the file");
             file.write_all(&block[..length]).expect("written");

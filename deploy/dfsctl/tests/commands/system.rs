@@ -212,7 +212,9 @@ impl Ended {
 impl Drop for System {
     fn drop(&mut self) {
         // Even a test that has failed must leave no process running.
-        let _ = self.command(["dev", "down", "-y"]).output();
+        if self.path("dev").exists() {
+            let _ = self.command(["dev", "down", "-y"]).output();
+        }
     }
 }
 

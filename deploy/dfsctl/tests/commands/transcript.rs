@@ -177,7 +177,8 @@ fn run(system: &System, command: &str) -> Ended {
         "{}:/usr/bin:/bin",
         dfsctl.parent().expect("a directory").display()
     );
-    let mut sh = Command::new("sh");
+    // With a bare name and another PATH, `Command` would fork this large process, which is slow.
+    let mut sh = Command::new("/bin/sh");
     // The output must not depend on the locale of the machine: names are sorted by bytes, and times are in UTC.
     let command = format!("umask 022; {command}");
     sh.args(["-c", &command])

@@ -16,7 +16,7 @@ fn undo_of(ended: &Ended) -> Option<&str> {
 fn type_in(system: &System, line: &str) {
     let dfsctl = PathBuf::from(env!("CARGO_BIN_EXE_dfsctl"));
     let directory = dfsctl.parent().expect("a directory").display();
-    let mut sh = Command::new("sh");
+    let mut sh = Command::new("/bin/sh");
     sh.args(["-c", line]).env_clear();
     sh.env("PATH", format!("{directory}:/usr/bin:/bin"));
     system.settle(&mut sh);
