@@ -83,11 +83,16 @@ def own_system(name, *words, **more):
         subprocess.run([sys.argv[1], "dev", "down"], capture_output=True, check=False)
 
 
+def pause(begun, shortest, longest):
+    """The pauses of a polling loop grow, because an attempt may start a process."""
+    time.sleep(min(max((time.monotonic() - begun) / 4, shortest), longest))
+
+
 def until(is_true, patience=PATIENCE):
-    deadline = time.monotonic() + patience
+    begun = time.monotonic()
     while not is_true():
-        assert time.monotonic() < deadline, "it does not happen"
-        time.sleep(0.02)
+        assert time.monotonic() < begun + patience, "it does not happen"
+        pause(begun, 0.02, 0.25)
 
 
 def error_of(call, *arguments):
@@ -115,12 +120,12 @@ def start(call):
 
 
 def code_of(pid, name="a process", patience=PATIENCE):
-    deadline = time.monotonic() + patience
+    begun = time.monotonic()
     while not (ended := os.waitpid(pid, os.WNOHANG))[0]:
-        if time.monotonic() > deadline:
+        if time.monotonic() > begun + patience:
             os.kill(pid, signal.SIGKILL)
             raise AssertionError(f"{name} hangs")
-        time.sleep(0.005)
+        pause(begun, 0.005, 0.03)
     return os.waitstatus_to_exitcode(ended[1])
 
 

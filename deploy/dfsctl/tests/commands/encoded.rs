@@ -152,8 +152,11 @@ fn existing_files_are_converted_and_back() {
     assert_eq!(host.system.ok(["ec", "get", "/d/file"]), "rs-2-1\n");
     let (begun, most) = (Instant::now(), (first.len() + second.len()) as u64 * 8 / 5);
     while used(&host.system.path("")) > most {
-        let status = host.status();
-        assert!(begun.elapsed() < DELETED_WITHIN, "they stay: {status}");
+        assert!(
+            begun.elapsed() < DELETED_WITHIN,
+            "they stay: {}",
+            host.status()
+        );
         pause(begun);
     }
     is_there(&host, &before, &first, &second);

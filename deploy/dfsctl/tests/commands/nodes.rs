@@ -1,6 +1,6 @@
 //! Tests that one sequencer becomes three with the commands that people type, and that invalid requests are refused.
 use crate::host::{Host, live_units};
-use crate::system::{System, until};
+use crate::system::{System, pause, until};
 use std::process::{Child, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
@@ -282,6 +282,7 @@ fn a_lost_sequencer_of_a_development_system_is_replaced_by_the_advice() {
                 return;
             }
             assert!(begun.elapsed().as_secs() < 60, "{what}: {status}");
+            pause(begun);
         }
     };
     until("dfsctl node remove sequencer/3");

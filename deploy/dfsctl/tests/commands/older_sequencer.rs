@@ -3,7 +3,7 @@
 use crate::host::{Host, live_units, problem};
 use crate::system::{System, copy_directory};
 use serde_json::Value;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const UNITS: [&str; 3] = ["one", "two", "three"];
 const OLDER: &str = "its directory is older than the log on the log units";
@@ -102,10 +102,7 @@ fn the_newest_copy_is_accepted_after_a_snapshot_of_the_same_run() {
     };
     host.until("all have heard it", |_| UNITS.iter().all(has_heard));
     // People take longer than the pause after which each process looks for the leader again.
-    let heard = Instant::now();
-    host.until("they have looked again", |_| {
-        heard.elapsed() > Duration::from_secs(2)
-    });
+    dfs_env::hold_thread(Duration::from_secs(2));
     host.exchange("useless", "newest");
     host.until("all is well", is_well);
     let listed = host.system.ok(["ls", "-o", "name", "/"]);

@@ -1,6 +1,6 @@
 //! Tests that the log can continue from its units when all sequencers are lost.
 use crate::host::{Host, live_units};
-use crate::system::{System, copy_directory, lsn};
+use crate::system::{System, copy_directory, lsn, pause};
 use rustix::process::{Pid, Signal, kill_process};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -58,6 +58,7 @@ impl Story {
         let runs = || std::fs::read_to_string(&status).is_ok_and(|it| !it.contains("zombie"));
         while runs() {
             assert!(begun.elapsed() < Duration::from_secs(20), "it runs on");
+            pause(begun);
         }
     }
 

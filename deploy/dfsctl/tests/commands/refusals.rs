@@ -1,5 +1,5 @@
 //! Tests invalid input: one error of three lines, the right exit code, and no change.
-use crate::system::{System, lsn};
+use crate::system::{System, lsn, until};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 
@@ -211,11 +211,9 @@ fn what_is_trimmed_names_the_oldest_there_is() {
     let kept = lsn(&system.ok(["log", "snapshot"]));
     system.ok(["mkdir", "/last"]);
     system.ok(["log", "snapshot"]);
-    let mut records = 0;
-    while system.run(["log", "show", "1"]).code == 0 {
-        records += 1;
-        assert!(records < 1000, "never trimmed");
-    }
+    until("trimmed", || {
+        (system.run(["log", "show", "1"]).code != 0).then_some(())
+    });
     for words in [vec!["log", "show", "1"], vec!["log", "tail", "--from", "1"]] {
         assert!(output(&words) <= kept);
     }

@@ -1,7 +1,7 @@
 //! Tests a removed unit whose process is started again, for example by a reboot.
 use crate::nodes::{Serving, first, free_address};
 use crate::serving::{logged, said};
-use crate::system::System;
+use crate::system::{System, pause};
 use serde_json::Value;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -27,13 +27,14 @@ fn readyz(address: &str) -> String {
 
 /// Retries, because a new unit has not reported its data yet.
 fn until_done(system: &System, words: [&str; 3]) {
-    let until = Instant::now() + Duration::from_secs(90);
+    let begun = Instant::now();
     loop {
         let ended = system.run(words);
         if ended.code == 0 {
             return;
         }
-        assert!(Instant::now() < until, "{words:?}: {}", ended.stderr);
+        assert!(begun.elapsed().as_secs() < 90, "{words:?}: {ended:?}");
+        pause(begun);
     }
 }
 
@@ -57,8 +58,9 @@ fn a_removed_unit_that_starts_again_says_so_once() {
     let ready = readyz(&metrics);
     assert!(ready.contains("it was removed"), "{ready}");
     // The unit keeps retrying, at first a dozen times a second.
-    let until = Instant::now() + Duration::from_secs(2);
-    while Instant::now() < until {
+    let begun = Instant::now();
+    while begun.elapsed() < Duration::from_secs(2) {
+        pause(begun);
         readyz(&metrics);
     }
     drop(serving);

@@ -241,10 +241,10 @@ pub(crate) fn meanwhile<T>(
     })
 }
 
-/// Pauses a polling loop for an eighth of the time since its start. Each attempt starts a process, so a
+/// Pauses a polling loop for a third of the time since its start. Each attempt starts a process, so a
 /// loop without pauses would use a whole core.
 pub(crate) fn pause(begun: Instant) {
-    dfs_env::hold_thread((begun.elapsed() / 8).min(Duration::from_millis(250)));
+    dfs_env::hold_thread((begun.elapsed() / 3).min(Duration::from_secs(1)));
 }
 
 /// Calls `found` until it returns a value. Fails after [`PATIENCE`].
