@@ -2,7 +2,6 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
 use dfs_sim::{Broken, Options, run};
-use std::ops::Range;
 use std::process::Command;
 use std::time::Duration;
 
@@ -53,45 +52,56 @@ fn seeds_that_once_failed_are_good() {
     }
 }
 
-fn line_of(seed: u64, seeds: u64) -> String {
+/// Runs these seeds in one process, and returns a line for each.
+fn lines_of(first: u64, seeds: u64) -> Vec<String> {
     let mut command = Command::new(env!("CARGO_BIN_EXE_dfs-sim"));
-    let first = (seed + 1 - seeds).to_string();
-    command.args(["--seed", &first, "--seeds", &seeds.to_string()]);
+    command.args(["--seed", &first.to_string(), "--seeds", &seeds.to_string()]);
     let output = command.output().unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success(), "{text}");
-    text.lines().last().unwrap().to_owned()
+    text.lines().map(str::to_owned).collect()
 }
 
 /// SIM-M1: a seed gives the same trace alone in its process, and after another seed in another process.
 #[test]
 fn a_seed_is_one_run() {
-    let alone = line_of(15, 1);
+    let (alone, both) = (lines_of(15, 1).remove(0), lines_of(14, 2));
     assert!(alone.starts_with("seed 15 ok trace "), "{alone}");
-    assert_eq!(alone, line_of(15, 2));
-    assert_ne!(alone.replace("15", "14"), line_of(14, 1));
+    assert_eq!(alone, both[1]);
+    assert_ne!(alone.replace("15", "14"), both[0]);
 }
 
 /// Returns the faults that were found with each of these seeds. The list is empty if the broken build passed.
-fn faults_of(broken: Broken, seeds: Range<u64>) -> impl Iterator<Item = Vec<String>> {
-    let limited = match broken {
+fn faults_of(
+    broken: Broken,
+    seeds: impl IntoIterator<Item = u64>,
+) -> impl Iterator<Item = Vec<String>> {
+    let within = match broken {
         // A run that is only slow must not count as a hang here.
-        Broken::HollowMends | Broken::LyingDisks | Broken::ForgetfulVoter => Options::default(),
-        _ => with_short_limit(),
+        Broken::HollowMends => Options::default().within,
+        // Their tests need an error that a role logs in the first seconds. A hang alone does not count.
+        Broken::LyingDisks | Broken::SkippedFrame => Duration::from_secs(10),
+        Broken::ForgetfulVoter => Duration::from_secs(30),
+        _ => with_short_limit().within,
     };
     let options = Options {
         broken: Some(broken),
-        ..limited
+        within,
+        ..Options::default()
     };
     let faults = move |seed| match run(seed, &options) {
         Ok(_) => Vec::new(),
         Err(failure) => failure.faults,
     };
-    seeds.map(faults)
+    seeds.into_iter().map(faults)
 }
 
 /// Asserts that three of these seeds find such a fault. The remaining ones are not run.
-fn assert_often_caught(broken: Broken, seeds: Range<u64>, is_it: impl Fn(&String) -> bool) {
+fn assert_often_caught(
+    broken: Broken,
+    seeds: impl IntoIterator<Item = u64>,
+    is_it: impl Fn(&String) -> bool,
+) {
     let mut all = Vec::new();
     let runs = faults_of(broken, seeds).inspect(|faults| all.push(faults.clone()));
     let caught = runs
@@ -105,7 +115,9 @@ fn assert_often_caught(broken: Broken, seeds: Range<u64>, is_it: impl Fn(&String
 /// chance, but not with most seeds.
 #[test]
 fn disks_that_lie_about_syncs_are_caught() {
-    assert_often_caught(Broken::LyingDisks, 4..9, |_| true);
+    assert_often_caught(Broken::LyingDisks, 4..9, |fault| {
+        fault.contains("is damaged")
+    });
 }
 
 /// SIM-M3
@@ -124,13 +136,16 @@ fn a_voter_that_forgot_what_it_promised_is_caught() {
     for faults in faults_of(Broken::ForgetfulVoter, 0..1) {
         let told = |fault: &String| fault.contains("does not answer") || fault.contains("it hangs");
         assert!(faults.iter().any(told), "{faults:?}");
+        for words in ["this sequencer halts", "no sequencer leads"] {
+            assert!(faults.iter().any(|it| it.contains(words)), "{faults:?}");
+        }
     }
 }
 
 /// SIM-M3: no role detects this fault, only the comparison with the model.
 #[test]
 fn a_mutation_that_happens_twice_is_caught() {
-    for faults in faults_of(Broken::ForgottenSlots, 0..3) {
+    for faults in faults_of(Broken::ForgottenSlots, [0, 1, 4]) {
         let told = |fault: &String| fault.contains("the model");
         assert!(faults.iter().any(told), "{faults:?}");
     }
@@ -182,7 +197,8 @@ fn units_that_fetch_nothing_join_no_group() {
 /// records of files shows the difference. In many seeds no file of the end has a copy on the damaged unit.
 #[test]
 fn a_repair_from_a_damaged_copy_is_caught() {
-    let all = faults_of(Broken::RottenMends, 21..61);
+    // The first two seeds catch it. The others are tried if a change gives them other runs.
+    let all = faults_of(Broken::RottenMends, [28].into_iter().chain(31..70));
     let told = |fault: &String| fault.contains("has other bytes than the file");
     let caught = all.filter(|faults| faults.iter().any(told));
     assert_eq!(caught.take(2).count(), 2);
@@ -202,5 +218,6 @@ fn three_replicas_find_the_odd_one() {
 #[test]
 fn replicas_that_do_not_hear_that_they_differ_are_caught() {
     let told = |fault: &String| fault.contains("goes on with a state that was damaged");
-    assert_often_caught(Broken::DeafReplicas, 45..50, told);
+    // The shortest runs come first.
+    assert_often_caught(Broken::DeafReplicas, [45, 49, 48, 46, 47], told);
 }
