@@ -1,4 +1,4 @@
-//! Other units take the place of one that is away for ten minutes, and it takes part again when it returns (LOG-D7,
+//! Other units take the place of one that is away for a long time, and it takes part again when it returns (LOG-D7,
 //! FOLD-B16).
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
@@ -6,15 +6,29 @@ use crate::stored::{
     COPIES, FILES, SEED, files_are_whole, files_can_be_read, is_used, put_all, until,
 };
 use dfs_fs::Fs;
+use dfs_fs::v1::{Setting, SettingChanged};
 use dfs_sim::{Processes, quiet_from};
 use std::time::Duration;
 
-/// The default of the setting `repair_after_seconds`.
-const WAIT: Duration = Duration::from_secs(600);
+/// The value of the setting `repair_after_seconds`. Its default would only add idle time.
+const WAIT: Duration = Duration::from_secs(40);
+/// A group has its units again within this time.
+const BACK_WITHIN_S: u64 = 600;
 /// A unit is away a little longer than the leader has watched it.
 const A_WHILE: Duration = Duration::from_secs(10);
 /// A unit that returns gets its place back after this time.
 const A_MINUTE: Duration = Duration::from_secs(60);
+
+/// Sets `repair_after_seconds`, and writes the files.
+async fn prepare(processes: &Processes, writer: &Fs, wait: Duration) {
+    processes.until_newest_format().await;
+    let changed = SettingChanged {
+        setting: Setting::RepairAfterSeconds as u32,
+        value: Some(wait.as_secs()),
+    };
+    writer.set_settings(vec![changed]).await.unwrap();
+    put_all(processes, writer).await;
+}
 
 /// Returns whether any group is to get other units.
 async fn groups_change(processes: &Processes) -> bool {
@@ -27,9 +41,9 @@ async fn has_all_copies(processes: &Processes) -> bool {
     !groups_change(processes).await && processes.extents().await == FILES * COPIES
 }
 
-/// A unit leaves for longer than ten minutes, so that a fourth one has to make its copies.
+/// A unit leaves for longer than [`WAIT`], so that a fourth one has to make its copies.
 async fn leave(processes: &Processes, [writer, reader, next]: &[Fs; 3]) -> Result<(), String> {
-    put_all(processes, writer).await;
+    prepare(processes, writer, WAIT).await;
     let unit_id = processes.unit_id(0).unwrap();
     assert!(is_used(processes, unit_id).await);
     processes.crash_units(&[0]);
@@ -71,10 +85,12 @@ fn a_build_that_deletes_the_sources_of_a_repair_is_caught() {
 
 /// The unit returns while others copy its files, and has lost some of them.
 async fn return_early(processes: &Processes, [writer, reader, _]: &[Fs; 3]) -> Result<(), String> {
-    put_all(processes, writer).await;
+    // The fourth unit is away for two minutes, and must not be replaced.
+    let wait = 2 * A_MINUTE + A_WHILE;
+    prepare(processes, writer, wait).await;
     let unit_id = processes.unit_id(0).unwrap();
     processes.crash_units(&[0]);
-    processes.sleep(WAIT - A_WHILE).await;
+    processes.sleep(wait - A_WHILE).await;
     until(processes, reader, async || groups_change(processes).await).await?;
     // The only other unit cannot complete the copies before this one has been back for a minute.
     processes.crash_units(&[3]);
@@ -82,7 +98,7 @@ async fn return_early(processes: &Processes, [writer, reader, _]: &[Fs; 3]) -> R
     processes.sleep(2 * A_MINUTE).await;
     processes.start_units(&[3]);
     let is_back = async || is_used(processes, unit_id).await && has_all_copies(processes).await;
-    for _ in 0..WAIT.as_secs() {
+    for _ in 0..BACK_WITHIN_S {
         if is_back().await {
             break;
         }
@@ -105,7 +121,7 @@ fn a_unit_that_returns_during_the_repair_keeps_its_place_and_fetches_what_it_lac
 fn units_that_leave_together_keep_their_places() {
     quiet_from(SEED, 6, |processes, clients| async move {
         let [writer, reader, _] = &clients;
-        put_all(&processes, writer).await;
+        prepare(&processes, writer, WAIT).await;
         processes.crash_units(&[0, 1, 2]);
         processes.sleep(WAIT + 6 * A_WHILE).await;
         assert!(!groups_change(&processes).await);
