@@ -60,7 +60,7 @@ where
 {
     SimWorld::run(seed, |world| async move {
         let env = world.node("judge");
-        let network = Network::new(&world, &env, Trace::new(false));
+        let network = Network::new(&world, &env, Trace::off());
         network.keep_steady();
         let cluster = Cluster {
             late_units: Arc::new(Mutex::new(UNITS[units..].iter().copied().collect())),

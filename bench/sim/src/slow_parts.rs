@@ -68,7 +68,7 @@ pub fn slow_parts(seed: u64) -> Result<Vec<Compared>, String> {
     let compared = alarms::listening(false, || {
         SimWorld::run(seed, |world| async move {
             let env = world.node("judge");
-            let network = Network::new(&world, &env, Trace::new(false));
+            let network = Network::new(&world, &env, Trace::off());
             network.keep_steady();
             let cluster = Cluster::new(network, &SEQUENCERS);
             // No materializer runs, because the records have no meaning.

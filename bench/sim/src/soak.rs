@@ -64,7 +64,7 @@ pub fn soak(seed: u64, time: Duration) -> Soaked {
     let mut soaked = alarms::listening(false, || {
         SimWorld::run(seed, |world| async move {
             let env = world.node("judge");
-            let network = Network::new(&world, &env, Trace::new(false));
+            let network = Network::new(&world, &env, Trace::off());
             let cluster = Cluster {
                 snapshot_every: SNAPSHOT_EVERY,
                 retention_s: RETENTION_S,

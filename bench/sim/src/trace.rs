@@ -8,6 +8,7 @@ const LINES_KEPT: usize = 60;
 
 /// The hash of a run so far.
 pub(crate) struct Trace {
+    pub(crate) is_on: bool,
     prints: bool,
     state: Mutex<State>,
 }
@@ -27,13 +28,25 @@ impl Trace {
             last: VecDeque::new(),
         };
         Trace {
+            is_on: true,
             prints,
             state: Mutex::new(state),
         }
     }
 
+    /// Returns a trace that ignores all events, for runs that do not read it.
+    pub(crate) fn off() -> Trace {
+        Trace {
+            is_on: false,
+            ..Trace::new(false)
+        }
+    }
+
     /// Adds an event at `us` after the start: its kind, the processes, and its bytes.
     pub(crate) fn note(&self, us: u64, what: &str, who: &str, bytes: &[u8]) {
+        if !self.is_on {
+            return;
+        }
         let state = &mut *self.state.lock();
         state.events += 1;
         state.hash.update(&us.to_le_bytes());

@@ -48,6 +48,9 @@ pub(super) type Double<T> = fn(&Network, &T) -> T;
 
 impl Link {
     pub(super) fn note(&self, what: &str, message: &impl Message) {
+        if !self.network.trace().is_on {
+            return;
+        }
         let bytes = message.encode_to_vec();
         self.network.note(&self.from, what, &self.who, &bytes);
     }
