@@ -276,6 +276,6 @@ fn units_come_and_go_while_the_log_is_trimmed() {
 fn a_unit_that_releases_too_much_is_found_out() {
     RELEASES_ALL.set(true); // applies to the thread of this test
     let lived = |seed: &u64| std::panic::catch_unwind(|| lives(*seed)).is_ok_and(|l| l.is_ok());
-    let caught = (0..20).filter(|seed| !lived(seed)).count();
+    let caught = (0..20).filter(|seed| !lived(seed)).take(11).count();
     assert!(caught > 10, "only {caught} of 20 lives were judged wrong");
 }

@@ -171,6 +171,16 @@ impl Depot {
         panic!("never {what}: {:?}", self.node.role.status().await);
     }
 
+    /// Sleeps for this many seconds, or until the condition holds.
+    async fn sleep_at_most(&self, seconds: u64, is: impl AsyncFn(&Depot) -> bool) {
+        for _ in 0..seconds {
+            if is(self).await {
+                return;
+            }
+            self.node.env.sleep(std::time::Duration::from_secs(1)).await;
+        }
+    }
+
     /// Returns the last copies, once they are judged with these members.
     async fn judged(&self, index: u64) -> Vec<v1::LastCopies> {
         let is_judged = async |depot: &Depot| depot.node.role.progress().last_copies_index == index;

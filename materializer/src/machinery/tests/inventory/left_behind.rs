@@ -36,7 +36,7 @@ async fn leave(depot: &Depot, unit: u64) {
 }
 
 /// Returns the number of copies of files on all units.
-fn copies(depot: &Depot) -> usize {
+pub(super) fn copies(depot: &Depot) -> usize {
     let held = (1..=4).flat_map(|unit| depot.stocks.held(unit).into_keys());
     held.filter(|id| depot.stored.contains_key(id)).count()
 }
@@ -220,14 +220,13 @@ fn copies_stay_below_the_format() {
         let depot = depot(&world, LEFT_BEHIND - 1).await;
         leave(&depot, 1).await;
         let left = depot.stocks.held(1);
-        depot.node.env.sleep(MINUTE * 10).await;
+        // This ends before the second recheck of the lists. The third one comes an hour later.
+        depot.node.env.sleep(MINUTE * 5).await;
         assert_eq!(depot.stocks.held(1), left);
         says(&depot.cluster, 1, FORMAT);
         in_force(&depot.cluster, FORMAT);
         let is_empty = async |depot: &Depot| depot.stocks.held(1).is_empty();
-        for _ in 0..60 {
-            depot.node.env.sleep(MINUTE).await;
-        }
+        depot.sleep_at_most(3_900, is_empty).await;
         depot.until("deleted", is_empty).await;
     });
 }

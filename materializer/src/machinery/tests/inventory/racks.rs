@@ -1,6 +1,5 @@
 //! Tests that files move to other units when racks change (FOLD-B12).
 use super::*;
-use std::time::Duration;
 
 /// Makes these the racks of the units.
 fn set_racks(depot: &Depot, racks: [&str; 4]) {
@@ -45,8 +44,11 @@ fn copies_move_to_different_racks_when_these_change() {
             };
             let is_told = async |depot: &Depot| waiting(depot).await > Some(0);
             depot.until("reported", is_told).await;
-            depot.node.env.sleep(Duration::from_secs(600)).await;
             let is_over = async |depot: &Depot| waiting(depot).await == Some(0);
+            let is_settled = async |depot: &Depot| {
+                left_behind::copies(depot) == 2 * depot.stored.len() && is_on(depot, pairs)
+            };
+            depot.sleep_at_most(600, is_settled).await;
             depot.until("over", is_over).await;
             assert!(is_on(&depot, pairs));
         }
