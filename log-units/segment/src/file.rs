@@ -15,6 +15,8 @@ use crate::walk::read_salvaging;
 
 /// A file that begins with this many zeros counts as never used.
 const BLANK_BYTES: usize = 64 << 10;
+/// A comparison with this is much faster than a loop over the bytes.
+static BLANK: [u8; BLANK_BYTES] = [0; BLANK_BYTES];
 pub(crate) const SUFFIX: &str = ".segment";
 
 /// A file with a header, which is part of the stream.
@@ -113,7 +115,7 @@ pub(crate) async fn find(disk: &dyn Disk, dir: &str) -> Result<Found, FindError>
         let front = read_salvaging(&*file, 0, BLANK_BYTES).await?;
         match newest_copy(&front).map_err(|version| FindError::Version(name.clone(), version))? {
             Some(header) => found.live.push(Live::new(name, header, file, len)),
-            None if front.iter().all(|byte| *byte == 0) => {
+            None if front[..] == BLANK[..front.len()] => {
                 let written = file.zeros_written().await?;
                 found.blank.push(Spare {
                     name,

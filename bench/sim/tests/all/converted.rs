@@ -54,7 +54,7 @@ async fn put_all(fs: &Fs) -> Vec<u64> {
 /// Reads all files, a range of each, and each as it was after its first part.
 async fn files_are_there(fs: &Fs, first: &[u64]) -> Result<(), String> {
     for (file, first) in first.iter().enumerate() {
-        let whole: Vec<u8> = (0..PARTS).flat_map(|number| part(file, number)).collect();
+        let whole = Vec::from_iter((0..PARTS).map(|number| part(file, number))).concat();
         let middle = PART_BYTES - 9..PART_BYTES + 9;
         let range = Some(middle.start as u64..middle.end as u64);
         for (when, range, wanted) in [

@@ -16,7 +16,10 @@ fn at(path: &str) -> Address {
 }
 
 fn contents(of: usize) -> Vec<u8> {
-    (0..BYTES).map(|byte| (byte * of % 251) as u8).collect()
+    let period = Vec::from_iter((0..251).map(|byte| (byte * of % 251) as u8));
+    let mut bytes = period.repeat(BYTES.div_ceil(251));
+    bytes.truncate(BYTES);
+    bytes
 }
 
 async fn put(fs: &Fs, path: &str, of: usize) {

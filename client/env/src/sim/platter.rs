@@ -73,7 +73,7 @@ impl Page {
             .iter()
             .rposition(|(n, _)| *n <= number && *n > from);
         if let Some(last) = last {
-            self.settled = self.versions[last].1.clone();
+            self.settled = self.versions[last].1.take();
             self.versions.drain(..=last);
         }
         self.versions.is_empty()
@@ -150,8 +150,8 @@ impl Inode {
         if end <= offset {
             return Some(Vec::new());
         }
-        let mut sectors = offset / SECTOR as u64..end.div_ceil(SECTOR as u64);
-        if sectors.any(|sector| self.unreadable.contains(&sector)) {
+        let sectors = offset / SECTOR as u64..end.div_ceil(SECTOR as u64);
+        if self.unreadable.range(sectors).next().is_some() {
             return None;
         }
         let mut out = vec![0; (end - offset) as usize];

@@ -41,7 +41,7 @@ fn written(dir: &Path) -> Vec<(PathBuf, usize)> {
     let of_file = |path: PathBuf| {
         let bytes = std::fs::read(&path).unwrap();
         let sectors = bytes.chunks(SECTOR).enumerate();
-        let used = sectors.filter(|(_, sector)| sector.iter().any(|byte| *byte != 0));
+        let used = sectors.filter(|(_, sector)| **sector != [0u8; SECTOR][..sector.len()]);
         used.map(|(at, _)| (path.clone(), at)).collect::<Vec<_>>()
     };
     segments(dir).into_iter().flat_map(of_file).collect()
