@@ -28,23 +28,24 @@ const DOCUMENTS: [(&str, &str); 18] = [
 ];
 
 pub fn check(tree: &Tree) -> Vec<Fault> {
-    let mut faults = Vec::new();
-    for (prefix, path) in DOCUMENTS {
-        // A document that does not exist has no rules, so every citation of it is a fault.
+    // A document that does not exist has no rules, so every citation of it is a fault.
+    let known = DOCUMENTS.map(|(_, path)| {
         let rules = tree.file(path).map(|document| rules(&document.text));
-        let rules = rules.unwrap_or_default();
-        for file in tree
-            .files
-            .iter()
-            .filter(|file| matches!(file.extension(), "rs" | "proto" | "md"))
-        {
-            for (line, id) in cited(&file.text, prefix) {
-                if !rules.contains(&id) {
-                    let what = format!(
-                        "`{prefix}{id}` is not in {path}: cite the rule you mean, or write it"
-                    );
-                    faults.push(Fault::new(&file.path, line, what));
-                }
+        rules.unwrap_or_default()
+    });
+    let mut faults = Vec::new();
+    let files = tree.files.iter();
+    for file in files.filter(|file| matches!(file.extension(), "rs" | "proto" | "md")) {
+        for (at, _) in file.text.match_indices('-') {
+            let (before, after) = file.text.split_at(at + 1);
+            if let Some(id) = leading_id(after)
+                && let Some(document) = cited_document(before)
+                && !known[document].contains(id)
+            {
+                let (prefix, path) = DOCUMENTS[document];
+                let what =
+                    format!("`{prefix}{id}` is not in {path}: cite the rule you mean, or write it");
+                faults.push(Fault::new(&file.path, before.lines().count(), what));
             }
         }
     }
@@ -86,21 +87,13 @@ fn leading_id(text: &str) -> Option<&str> {
     ends.then(|| &text[..text.len() - rest.len()])
 }
 
-/// Returns every citation with its line. `LOG-xx` is not a citation.
-fn cited(text: &str, prefix: &str) -> Vec<(usize, String)> {
-    let mut found = Vec::new();
-    for (index, line) in text.lines().enumerate() {
-        for (at, _) in line.match_indices(prefix) {
-            let inside_a_word = line[..at]
-                .ends_with(|last: char| last.is_alphanumeric() || matches!(last, '_' | '-'));
-            let id = leading_id(&line[at + prefix.len()..]);
-            found.extend(
-                id.filter(|_| !inside_a_word)
-                    .map(|id| (index + 1, id.to_owned())),
-            );
-        }
-    }
-    found
+/// Returns the place in [`DOCUMENTS`] of the prefix that ends this text. The end of a longer word does not count.
+fn cited_document(text: &str) -> Option<usize> {
+    let is_of_word = |last: char| last.is_alphanumeric() || matches!(last, '_' | '-');
+    DOCUMENTS.iter().position(|(prefix, _)| {
+        let before = text.strip_suffix(*prefix);
+        before.is_some_and(|before| !before.ends_with(is_of_word))
+    })
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proc_macro2::{TokenStream, TokenTree};
+use proc_macro2::{Span, TokenStream, TokenTree};
 
 use crate::manifests::{Dependency, Kind, Member, ROOT, Workspace};
 use crate::modules::Compiled;
@@ -21,7 +21,7 @@ enum Place {
     Tests,
 }
 
-/// Every word of a crate's code, with each kind of code that uses it.
+/// Every dependency that a crate's code names, with each kind of code that uses it.
 type Words = BTreeSet<(String, Place)>;
 
 pub fn check(tree: &Tree, parsed: &[RustFile<'_>], compiled: &Compiled) -> Vec<Fault> {
@@ -29,18 +29,21 @@ pub fn check(tree: &Tree, parsed: &[RustFile<'_>], compiled: &Compiled) -> Vec<F
     let Ok(workspace) = Workspace::read(tree) else {
         return Vec::new();
     };
-    let mut words: BTreeMap<&str, Words> = BTreeMap::new();
+    let mut files: BTreeMap<&str, Vec<&RustFile<'_>>> = BTreeMap::new();
     for rust in parsed {
         if let Some(member) = workspace.member_of(&rust.file.path) {
-            let words = words.entry(&member.directory).or_default();
-            collect(rust, member, compiled, words);
+            files.entry(&member.directory).or_default().push(rust);
         }
     }
     let mut faults = Vec::new();
     let mut asked = BTreeSet::new();
     for member in &workspace.members {
-        let words = words.remove(member.directory.as_str()).unwrap_or_default();
         let dependencies = member.dependencies(&workspace);
+        let names = BTreeSet::from_iter(dependencies.iter().map(|it| it.key.replace('-', "_")));
+        let mut words = Words::new();
+        for rust in files.remove(member.directory.as_str()).unwrap_or_default() {
+            collect(rust, member, compiled, &names, &mut words);
+        }
         for dependency in &dependencies {
             let what = superfluous(dependency, member, &dependencies, &words);
             faults.extend(what.map(|what| Fault::new(&member.path, dependency.line, what)));
@@ -84,15 +87,24 @@ fn superfluous(
     }
 }
 
-fn collect(rust: &RustFile<'_>, member: &Member, compiled: &Compiled, words: &mut Words) {
+fn collect(
+    rust: &RustFile<'_>,
+    member: &Member,
+    compiled: &Compiled,
+    names: &BTreeSet<String>,
+    words: &mut Words,
+) {
     let path = &rust.file.path;
     let place = match member.inside(path) {
         Some("build.rs") => Place::Build,
         _ if compiled.is_for_tests(path) => Place::Tests,
         _ => Place::Product,
     };
-    visit(rust.tokens.clone(), &mut |word, line| {
-        let place = match rust.is_test_line(line) {
+    visit(rust.tokens.clone(), &mut |word, span| {
+        if word != GENERATES && !names.contains(&word) {
+            return;
+        }
+        let place = match rust.is_test_line(span.start().line) {
             true => Place::Tests,
             false => place,
         };
@@ -103,12 +115,12 @@ fn collect(rust: &RustFile<'_>, member: &Member, compiled: &Compiled, words: &mu
     });
 }
 
-/// Passes each identifier with its line to `found`. Words in comments and strings do not count.
-fn visit(stream: TokenStream, found: &mut impl FnMut(String, usize)) {
+/// Passes each identifier with its position to `found`. Words in comments and strings do not count.
+fn visit(stream: TokenStream, found: &mut impl FnMut(String, Span)) {
     for token in stream {
         match token {
             TokenTree::Group(group) => visit(group.stream(), found),
-            TokenTree::Ident(word) => found(word.to_string(), word.span().start().line),
+            TokenTree::Ident(word) => found(word.to_string(), word.span()),
             TokenTree::Punct(_) | TokenTree::Literal(_) => {}
         }
     }
