@@ -133,7 +133,8 @@ async fn one_sector(world: &SimWorld, file: &str, sector: u64, restarts: bool) -
     if restarts {
         trio.stop(3, sector.is_multiple_of(4));
     }
-    match sector % 3 {
+    // Only every third sector is tested.
+    match sector / 3 % 3 {
         0 => disk.zero_sector(file, sector),
         _ => disk.flip_bit(file, sector * SECTOR + sector % SECTOR, 3),
     }
