@@ -74,6 +74,10 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
             "warning: running clients may have seen lost records, and then refuse the older state\n  \
              do: stop mounts, gateways and other clients before you start the cluster, and start them again afterwards",
         );
+        call.messages.note(
+            "warning: the cluster will delete the bytes of the files in lost records\n  \
+             do: if the missing log units may still be found, copy all data directories before you start the cluster",
+        );
     }
     let losses = match lost.is_empty() {
         true => "nothing is lost".to_owned(),

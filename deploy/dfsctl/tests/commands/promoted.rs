@@ -281,6 +281,7 @@ fn units_that_may_have_the_rest_are_named() {
     let words = promote.into_iter().chain(lossy.split(' ')).chain(to);
     let said = host.system.run(words).stderr;
     assert!(said.contains("stop mounts, gateways"), "{said}");
+    assert!(said.contains("copy all data directories"), "{said}");
     let dry = ["one", "three", "--dry-run"];
     let said = host
         .system
