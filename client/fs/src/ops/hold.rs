@@ -14,7 +14,7 @@ use crate::fs::Fs;
 
 /// A refusal may come at once, so a retry without a pause would flood the cluster.
 const RELEASE_AGAIN_AFTER: Duration = Duration::from_secs(10);
-/// The retries keep a dropped client alive, so they must end even if the cluster never answers again.
+/// Each release is a task, so the retries must end even if the cluster never answers again.
 const RELEASE_ATTEMPTS_MAX: u32 = 100;
 
 impl Fs {
@@ -78,19 +78,38 @@ impl Fs {
     }
 
     /// Releases a file in the background, with retries, because a session can outlast an outage. The caller must never
-    /// hold the file again: a late retry would end that hold too.
+    /// hold the file again: a late retry would end that hold too. The retries end when the client is dropped.
     pub fn release_later(&self, tree: u64, inode: u64) {
         let fs = self.clone();
         self.env().spawn("release", async move {
-            for _ in 0..RELEASE_ATTEMPTS_MAX {
-                if fs.only_session.is_some_and(|it| fs.has_session_ended(it)) {
+            let only = fs.only_session;
+            if only.is_some_and(|it| fs.has_session_ended(it)) {
+                return;
+            }
+            let released = Box::pin(fs.release(tree, inode)).await;
+            if fs.dry_run || released.err().is_none_or(|it| it.is_final()) {
+                return;
+            }
+            // A clone of the client would keep its session and its locks after the caller has dropped it.
+            let (env, session) = (fs.env().clone(), fs.shared.session.clone());
+            drop(fs);
+            let others = Vec::new();
+            let request = v1::Mutate {
+                op: Some(mutate::Op::Release(v1::Release {
+                    tree,
+                    inode,
+                    others,
+                })),
+                ..v1::Mutate::default()
+            };
+            for _ in 1..RELEASE_ATTEMPTS_MAX {
+                env.sleep(RELEASE_AGAIN_AFTER).await;
+                if only.is_some_and(|it| session.has_ended(it)) {
                     return;
                 }
-                match Box::pin(fs.release(tree, inode)).await {
-                    Err(refusal) if !refusal.is_final() => {
-                        fs.env().sleep(RELEASE_AGAIN_AFTER).await
-                    }
-                    _ => return,
+                let released = Box::pin(session.mutate(&inode, request.clone(), only)).await;
+                if released.err().is_none_or(|it| it.is_final()) {
+                    return;
                 }
             }
             tracing::warn!(inode, "a file may be held until its session ends");

@@ -32,3 +32,19 @@ async fn a_release_in_the_background_outlasts_an_outage() {
     fs.env().sleep(2 * fs.config().timeout).await;
     assert_eq!(cluster.state.lock().namespace.released, [100]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_release_in_the_background_does_not_keep_a_dropped_client_alive() {
+    let cluster = Cluster::new();
+    let fs = cluster.fs().await;
+    fs.session().await.unwrap();
+    let outage = 2 * fs.config().timeout;
+    cluster.state.lock().silent = [true; 2];
+    fs.release_later(MAIN_TREE, 100);
+    drop(fs);
+    cluster.env.sleep(outage).await;
+    let messages = cluster.state.lock().messages;
+    cluster.state.lock().silent = [false; 2];
+    cluster.env.sleep(outage).await;
+    assert_eq!(cluster.state.lock().messages, messages);
+}
