@@ -4,6 +4,7 @@ use crate::control::terms::{self, Claim};
 use crate::control::{Control, formats};
 use crate::failure::Failure;
 use crate::plan::{Ids, Overlay, control, lineage, shards};
+use crate::read;
 use crate::shard::node_role::{Lock, NodeRole, Primary};
 use crate::shard::records::Lane;
 use crate::shard::{Action, Appending, Note, Shard, Task};
@@ -100,7 +101,7 @@ impl<A> Shard<A> {
                     true => control::term_started(shard, prev_term, owner),
                     false => control::term_taken_over(shard, prev_term, owner),
                 };
-                if self.predates_promotion(prev_term) {
+                if self.predates_promotion(prev_term)? {
                     lineage::skip_ids(&mut term, Ids::resume(&self.folded, shard)?);
                 }
                 term
@@ -126,10 +127,13 @@ impl<A> Shard<A> {
 
     /// Returns whether the last folded term may have begun before the log was promoted. If its record had no stamp, it
     /// has the log time of the promotion.
-    fn predates_promotion(&self, term: u64) -> bool {
-        let folded_us = self.folded.stamp.log_time_us;
-        let promotion = self.log.promotion.as_ref();
-        promotion.is_some_and(|it| term < it.from_lsn || folded_us <= it.log_time_us)
+    fn predates_promotion(&self, term: u64) -> Result<bool, Failure> {
+        let Some(promotion) = &self.log.promotion else {
+            return Ok(false);
+        };
+        // The time of the newest record would not do: digests and terms of other shards may precede this campaign.
+        let after_us = promotion.log_time_us + 1;
+        Ok(term < promotion.from_lsn || read::predates_renewal(&self.folded, term, after_us)?)
     }
 
     /// FOLD-T2: this node becomes the primary when its own `TermStarted` is folded. FOLD-S1: all leases start again.

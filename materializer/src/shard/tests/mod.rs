@@ -54,6 +54,21 @@ scenarios! {
     a_shard_without_control
 }
 
+#[test]
+fn ids_are_skipped_once_even_if_another_record_follows_the_promotion_first() {
+    let takeover = "node 2 takes the shard\ncut";
+    let said = played(&format!(
+        "the log is followed\nlane 1 is open\ncut\nnode 2 joins\nwait 100 ms\ncut\n{takeover}\n\
+         the last record is promoted\nnode 2 is given shard 1\ncut\n\
+         node 2 is gone\nwait 100 ms\nlane 2 is open\ncut\n{takeover}\nwait 100 ms\nlane 3 is open"
+    ));
+    assert!(
+        said.contains("lane 2: TermStarted, SessionOpened"),
+        "{said}"
+    );
+    assert!(said.contains("lane 3: TermStarted\n"), "{said}");
+}
+
 /// An event that can happen to a shard.
 #[derive(Clone, Debug)]
 enum Event {

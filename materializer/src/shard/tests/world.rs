@@ -205,6 +205,15 @@ impl World {
                 *self = World::of_shard(number(shard));
                 return;
             }
+            ["the", "last", "record", "is", "promoted"] => {
+                let stamp = self.folder.stamp();
+                self.shard.log.promotion = Some(v1::Renewal {
+                    from_lsn: stamp.lsn,
+                    log_time_us: stamp.log_time_us,
+                    ..v1::Renewal::default()
+                });
+                return;
+            }
             ["node", node, "makes", "the", "cluster"] => {
                 let (own, node) = (&self.shard.own, number(node));
                 let genesis = control::genesis(&own.cluster_id, own.settings, &[node], owner(node));
