@@ -34,7 +34,7 @@ use super::gather::is_replaced;
 use super::slices::{Divided, Slices};
 use super::{Seen, drains};
 use dfs_cli::figures;
-use dfs_wire::roles::RoleName;
+use dfs_wire::roles::{RoleName, ShardRole};
 use dfs_wire::{Code, Refusal, v1};
 pub(crate) use room::{more_space, reported, unmet_settings};
 use starting::{has_just_started, is_opening};
@@ -512,7 +512,9 @@ fn successor(seen: &Seen) -> String {
     let replaced = Vec::from_iter(all().filter(|(_, answer)| is_replaced(answer)).map(removal));
     let away = Vec::from_iter(all().filter(|(member, _)| member.gone).map(removal));
     let spares = super::spares::all(seen).len();
-    if !replaced.is_empty() {
+    if all().any(|(member, _)| last_tree(seen, member.node_id).is_some()) {
+        "start those that are away or were replaced, with their own directories".into()
+    } else if !replaced.is_empty() {
         let removals = replaced.join(" && ");
         format!(
             "remove the materializers that were replaced, so that another one takes over: {removals}"
@@ -541,7 +543,12 @@ fn unwell(
                 "materializer of node {id} was replaced: {}",
                 refusal.get().why
             ),
-            format!("remove it from the cluster: dfsctl node remove materializer/{id}"),
+            match irreplaceable(seen, id) {
+                Some(why) => {
+                    format!("start it with its old directory, if that still exists: {why}")
+                }
+                None => format!("remove it from the cluster: dfsctl node remove materializer/{id}"),
+            },
         ),
         Err(_) if disks::failing("", "", reply).is_some() => {
             let name = format!("the materializer of node {id}");
@@ -553,7 +560,7 @@ fn unwell(
         }
         Err(refusal) => {
             let otherwise = format!("dfsctl node remove materializer/{id}");
-            let act = match slices::irreplaceable(seen, id) {
+            let act = match irreplaceable(seen, id) {
                 Some(why) => format!(
                     "start its process at {} again, and do not remove it: {why}",
                     member.address
@@ -584,6 +591,27 @@ fn unwell(
         Ok(_) => return None,
     };
     Some(Problem::of(what).act(act))
+}
+
+/// Describes the state that may be lost if a materializer is removed.
+pub(crate) fn irreplaceable(seen: &Seen, node_id: u64) -> Option<String> {
+    last_tree(seen, node_id).or_else(|| slices::irreplaceable(seen, node_id))
+}
+
+/// Says why a materializer that is away may have the last tree: no other one has caught up, and the log has a gap.
+/// The sequencer protects the last running replica itself. A mirror keeps no state in its materializers.
+fn last_tree(seen: &Seen, node_id: u64) -> Option<String> {
+    let all = || seen.status.materializers.iter();
+    let has_tree = |it: &v1::MaterializerStatusAnswer| {
+        let serves = it.halted.is_empty() && it.shard_role() != Some(ShardRole::CatchingUp);
+        it.doubt.is_empty() && (serves || it.applied_lsn >= seen.last_lsn())
+    };
+    let is_away = all().any(|(member, reply)| member.node_id == node_id && reply.is_err());
+    let is_last = is_away && !all().any(|(_, reply)| reply.as_ref().is_ok_and(has_tree));
+    let lsns = log::unreadable(seen);
+    (is_last && !lsns.is_empty() && !seen.members().is_mirror).then(|| {
+        format!("it may have the last copy of the tree, and {lsns} of the log cannot be read")
+    })
 }
 
 /// Advises how to replace a materializer. Its directory may hold the only remaining state, so it is kept until

@@ -1,7 +1,7 @@
 //! Tests what `status` says when no primary answers: it was replaced, it is out of reach, or a spare could take over.
-use super::super::problems::problems;
+use super::super::problems::{irreplaceable, problems};
 use super::super::{Seen, to_text};
-use super::{seen, whats};
+use super::{closed_stripe, seen, whats};
 use dfs_fs::Refusal;
 use dfs_wire::{Code, v1};
 
@@ -71,4 +71,25 @@ fn a_spare_is_named_and_nobody_is_told_to_wait_for_it() {
     assert!(to_text(&seen, false).contains("\nspare: materializer/5\n"));
     seen.status.materializers[1].0.replica_of = vec![0];
     assert!(!to_text(&seen, false).contains("spare"));
+}
+
+#[test]
+fn a_successor_that_waits_for_the_log_does_not_replace_the_last_tree() {
+    for code in [Code::Absent, Code::Unavailable] {
+        let mut seen = with_writable_log();
+        let gap = closed_stripe(v1::StripeReach::Away);
+        seen.status.sequencer.stripes.insert(0, gap);
+        let mut other = seen.status.materializers[0].clone();
+        (other.0.node_id, other.1.as_mut().unwrap().role) = (5, "replica".into());
+        seen.status.materializers.push(other);
+        seen.status.materializers[0].0.gone = true;
+        seen.status.materializers[0].1 = Err(Refusal::new(code, "node 0", "it is down"));
+        assert_eq!(irreplaceable(&seen, 0), None);
+        let answer = seen.status.materializers[1].1.as_mut().unwrap();
+        (answer.applied_lsn, answer.awaits_log) = (3, true);
+        answer.halted = "log at LSN 4".into();
+        assert!(irreplaceable(&seen, 0).is_some());
+        let text = to_text(&seen, false);
+        assert!(!text.contains("node remove materializer/0"), "{text}");
+    }
 }

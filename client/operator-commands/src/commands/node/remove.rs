@@ -8,7 +8,7 @@ use super::row::{Row, State, rows};
 use crate::status::Seen;
 use crate::status::gather::{gather, patiently};
 use crate::status::problems::groups::alone_without;
-use crate::status::problems::slices::irreplaceable;
+use crate::status::problems::irreplaceable;
 use crate::status::slices::{Divided, Slices};
 use dfs_cli::ask;
 use dfs_cli::call::Call;
@@ -248,7 +248,7 @@ async fn left_alone(group: &Group<'_>, unit: u64) -> String {
 }
 
 /// Returns the loss that a dry run shows, or that a person at a terminal must confirm. The sequencer knows no slices or
-/// buckets, so their loss is refused here.
+/// buckets, and does not know that a successor waits for the log. So these losses are refused here.
 async fn check_loss(group: &Group<'_>, name: &Named, args: &Args) -> Outcome<v1::Loss> {
     let call = group.call;
     let loss = match call.options.dry_run || stdin().is_terminal() {
