@@ -512,8 +512,8 @@ fn successor(seen: &Seen) -> String {
     let replaced = Vec::from_iter(all().filter(|(_, answer)| is_replaced(answer)).map(removal));
     let away = Vec::from_iter(all().filter(|(member, _)| member.gone).map(removal));
     let spares = super::spares::all(seen).len();
-    if all().any(|(member, _)| last_tree(seen, member.node_id).is_some()) {
-        "start those that are away or were replaced, with their own directories".into()
+    if all().any(|(it, answer)| answer.is_err() && irreplaceable(seen, it.node_id).is_some()) {
+        "start the materializers and log units that are away or were replaced, with their old directories".into()
     } else if !replaced.is_empty() {
         let removals = replaced.join(" && ");
         format!(
@@ -617,15 +617,14 @@ fn last_tree(seen: &Seen, node_id: u64) -> Option<String> {
 /// Advises how to replace a materializer. Its directory may hold the only remaining state, so it is kept until
 /// another one serves.
 fn replace(seen: &Seen, id: u64) -> String {
-    let unreadable = log::unreadable(seen);
-    match log::can_compute_state(seen) {
-        true => format!(
+    match log::obstacle(seen) {
+        None => format!(
             "start it with an empty data directory, and keep the old one until it serves; then dfsctl node remove \
              materializer/{id}"
         ),
-        false => format!(
-            "keep its directory: {unreadable} of the log cannot be read, so a new materializer could not compute \
-             the tree again; first start the units that have this part of the log"
+        Some(obstacle) => format!(
+            "keep its directory: {obstacle}, so a new materializer could not compute \
+             the tree again; first do what is advised for that problem"
         ),
     }
 }

@@ -4,6 +4,7 @@ use super::super::slices::{Divided, Slices};
 use super::super::{Health, Seen, health};
 use super::{closed_stripe, seen, whats};
 use dfs_wire::{Code, Refusal, v1};
+use prost::Message;
 
 /// Returns a cluster with three materializers, which hold these of two slices. Node 0 is to store only the second.
 fn holding(held: [&[u32]; 3]) -> Seen {
@@ -161,5 +162,45 @@ fn the_last_holder_is_needed_until_a_snapshot_replaces_the_unreadable_log() {
         assert_eq!(needed(&seen), [is_needed, is_needed, false]);
         let status = super::super::to_json(&seen).to_string();
         assert_eq!(status.contains("node remove materializer/0"), !is_needed);
+    }
+}
+
+#[test]
+fn the_last_holder_is_needed_while_the_snapshot_of_a_trimmed_log_is_unreadable() {
+    // Only unit 7 is in the cluster.
+    for (trim_lsn, unit, lost, is_needed) in [
+        (5, 7, 0, false),
+        (5, 7, 1, true),
+        (5, 8, 0, true),
+        (1, 8, 1, false),
+    ] {
+        let mut seen = holding([&[1], &[1], &[0]]);
+        kill(&mut seen, 2);
+        let group = v1::Group {
+            unit_ids: vec![unit],
+            ..Default::default()
+        };
+        let location = v1::SnapshotLocation {
+            groups: vec![group],
+            ..Default::default()
+        };
+        let snapshot = v1::SnapshotRow {
+            lsn: 10,
+            location: location.encode_to_vec().into(),
+            ..Default::default()
+        };
+        seen.status.sequencer.history = Some(v1::HistoryAnswer {
+            trim_lsn,
+            snapshots: vec![snapshot],
+            ..Default::default()
+        });
+        seen.status.materializers[0].1.as_mut().unwrap().holdings = vec![v1::UnitHoldings {
+            snapshot_lost: Some(v1::Amount {
+                extents: lost,
+                bytes: lost,
+            }),
+            ..Default::default()
+        }];
+        assert_eq!(irreplaceable(&seen, 2).is_some(), is_needed);
     }
 }

@@ -276,7 +276,8 @@ async fn check_loss(group: &Group<'_>, name: &Named, args: &Args) -> Outcome<v1:
     if !may_continue && !call.options.dry_run {
         let why = format!("{why}; its name is {state}");
         let refusal = Refusal::new(Code::State, format!("node {id}"), why);
-        let advice = "Start it with its directory if it is away, and save the tree first: dfsctl log snapshot";
+        let advice = "Start the log units that dfsctl status names. If they are lost, start this materializer with \
+                      its directory, and run this twice: dfsctl log snapshot";
         return Err(refusal.advice(advice).into());
     }
     Ok(match loss.told.is_empty() {

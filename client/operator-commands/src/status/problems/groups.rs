@@ -226,6 +226,14 @@ fn lack(seen: &Seen, group: &v1::Group, is_short: bool) -> Option<Lack> {
     }
 }
 
+/// Returns whether too few units of the group are live to read its extents.
+pub(super) fn is_unreadable(seen: &Seen, group: &v1::Group) -> bool {
+    matches!(
+        lack(seen, group, false),
+        Some(Lack::Lost(_) | Lack::Unreadable(_))
+    )
+}
+
 /// The directory of a removed unit may still exist: restoring it brings the files back.
 fn back_or_again(seen: &Seen, units: &[u64]) -> String {
     if let Some(act) = restore_returned(seen, units) {

@@ -1,9 +1,10 @@
 //! Finds ranges of the log that cannot be read, are lost, or have one copy left. Ranges that lack the same form one
 //! problem. Pure.
-use super::{Problem, disks, outdated};
+use super::{Problem, disks, groups, outdated};
 use crate::status::Seen;
 use dfs_wire::lsns::joined;
 use dfs_wire::v1::{self, StripeReach};
+use prost::Message;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// This command saves the tree if a part of the log is lost: new materializers then begin from the snapshot.
@@ -65,8 +66,31 @@ pub(crate) fn unreadable(seen: &Seen) -> String {
     }
 }
 
-/// Returns whether the newest snapshot and the readable log are enough to compute the state again.
-pub(super) fn can_compute_state(seen: &Seen) -> bool {
+/// Says why the state cannot be computed again from the newest snapshot and the log, if a reason is known.
+pub(super) fn obstacle(seen: &Seen) -> Option<String> {
+    let lsns = unreadable(seen);
+    if !is_readable_after_snapshot(seen) {
+        return Some(format!("{lsns} of the log cannot be read"));
+    }
+    let history = seen.status.sequencer.history.as_ref()?;
+    let newest = history.snapshots.iter().max_by_key(|it| it.lsn)?;
+    let needs_snapshot = history.trim_lsn > 1 || !lsns.is_empty();
+    (needs_snapshot && may_lack_extents(seen, newest))
+        .then(|| "one of the last two snapshots of the state cannot be read".to_owned())
+}
+
+/// The primary does not report which snapshot has lost an extent, so each loss counts.
+fn may_lack_extents(seen: &Seen, snapshot: &v1::SnapshotRow) -> bool {
+    let location = v1::SnapshotLocation::decode(snapshot.location.clone()).unwrap_or_default();
+    let mut holdings = seen.primary().into_iter().flat_map(|(_, it)| &it.holdings);
+    holdings.any(|it| it.snapshot_lost.is_some_and(|lost| lost.extents > 0))
+        || location
+            .groups
+            .iter()
+            .any(|it| groups::is_unreadable(seen, it))
+}
+
+fn is_readable_after_snapshot(seen: &Seen) -> bool {
     let history = seen.status.sequencer.history.iter();
     let saved_lsn = history.flat_map(|it| &it.snapshots).map(|it| it.lsn).max();
     let stripes = seen.status.sequencer.stripes.iter();

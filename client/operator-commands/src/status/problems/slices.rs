@@ -43,17 +43,15 @@ pub(crate) fn of(slices: &Slices<'_>) -> Vec<Problem> {
     found
 }
 
-/// Describes the slices and buckets that may be lost with a materializer, because the log no longer has them.
+/// Describes the slices and buckets that may be lost with a materializer, because they cannot be computed again.
 pub(crate) fn irreplaceable(seen: &Seen, node_id: u64) -> Option<String> {
     let last = Slices::all(seen).filter_map(|slices| {
         let count = slices.last_copies(node_id);
         (count > 0).then(|| slices.of.counted(count))
     });
     let last = Vec::from_iter(last).join(" and ");
-    (!last.is_empty() && !log::can_compute_state(seen)).then(|| {
-        let lsns = log::unreadable(seen);
-        format!("it may have the last copy of {last}, and {lsns} of the log cannot be read")
-    })
+    let obstacle = log::obstacle(seen)?;
+    (!last.is_empty()).then(|| format!("it may have the last copy of {last}, and {obstacle}"))
 }
 
 /// Returns no advice if the slices have other nodes already. A replaced node has a problem of its own, with advice.
