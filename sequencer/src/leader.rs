@@ -235,7 +235,7 @@ async fn lose_quorum(env: &Env, group: &Group) {
     }
 }
 
-/// Proposes the commands that seal lanes and close stripes after a loss (LOG-D5, LOG-D6).
+/// Proposes the commands that seal lanes and close stripes after a loss (LOG-D5, LOG-D6, LOG-D8).
 async fn carry_out(group: &Group, board: &Board) {
     loop {
         board.judged.notified().await;

@@ -245,6 +245,15 @@ impl Holdings {
         })
     }
 
+    /// Returns whether the unit has reported damage in the lane, or less than `length` of it. New records of the lane
+    /// then do not count on this unit.
+    pub(crate) fn lacks(&self, unit: u64, lane: u64, length: u64) -> bool {
+        self.units.get(&unit).is_some_and(|known| {
+            let durable_idx = known.lanes.get(&lane).map_or(0, |held| held.durable_idx);
+            durable_idx < length || known.lossy.contains_key(&lane)
+        })
+    }
+
     /// Returns the newest cut up to which the unit holds everything of its stripes, from its last report.
     pub(crate) fn stamped_through(&self, unit: u64) -> Option<u64> {
         self.units.get(&unit).map(|known| known.stamped_through)

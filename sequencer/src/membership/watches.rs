@@ -1,14 +1,16 @@
-//! Finds the lanes to seal because their owner is gone (LOG-D5), and the stripes to close because they lost their
-//! units (LOG-D6).
+//! Finds the lanes to seal because their owner is gone (LOG-D5) or damage blocks them (LOG-D8), and the stripes to
+//! close because they lost their units (LOG-D6).
 use crate::membership::copies::Copies;
 use crate::membership::placement::{Placed, Sight};
-use crate::order::Stripe;
 use crate::order::command::{CloseStripe, Kind, OpenStripe, Redundancy, SealLane};
+use crate::order::{Lane, Stripe};
 use dfs_wire::v1::UnitState;
 use std::collections::BTreeMap;
 
 /// An owner that is gone for this time loses its lanes. If it returns, it gets successors.
 pub(crate) const GONE_US: u64 = 10_000_000;
+/// A lane that is blocked for this time is sealed. Until then, its units may repair it from their peers.
+pub(crate) const BLOCKED_US: u64 = 10_000_000;
 /// A stripe with fewer than W live units for this time is closed.
 pub(crate) const WEAK_US: u64 = 500_000;
 /// A new leader waits this long for reports of all members, before it counts the missing units of a stripe.
@@ -25,6 +27,8 @@ pub(crate) struct Watches {
     begun_us: Option<u64>,
     /// (node, incarnation) pairs that own open lanes and do not beat.
     owners: BTreeMap<(u64, u64), u64>,
+    /// Open lanes that damage keeps from their write quorum.
+    blocked: BTreeMap<u64, u64>,
     /// Open stripes with fewer than W live units.
     stripes: BTreeMap<u64, u64>,
     copies: Copies,
@@ -44,6 +48,7 @@ impl Watches {
         now_us: u64,
     ) -> Vec<Kind> {
         let begun_us = *self.begun_us.get_or_insert(now_us);
+        self.note_blocked(sight, now_us);
         let mut verdicts = self.seal(sight, now_us);
         self.note_weak(sight, now_us);
         if now_us.saturating_sub(begun_us) >= SETTLE_US {
@@ -68,11 +73,23 @@ impl Watches {
             let since = self.owners.get(owner);
             since.is_some_and(|since| now_us.saturating_sub(*since) >= GONE_US)
         };
-        let gone = lanes()
-            .filter(|(_, lane)| is_gone(&(lane.owner_node, lane.owner_incarnation)))
-            .take(SEALS_MAX);
-        gone.map(|(id, _)| Kind::SealLane(SealLane { lane: *id }))
+        let stays_blocked = |id: u64| {
+            let since = self.blocked.get(&id);
+            since.is_some_and(|since| now_us.saturating_sub(*since) >= BLOCKED_US)
+        };
+        let due = lanes().filter(|(id, lane)| {
+            is_gone(&(lane.owner_node, lane.owner_incarnation)) || stays_blocked(**id)
+        });
+        due.take(SEALS_MAX)
+            .map(|(id, _)| Kind::SealLane(SealLane { lane: *id }))
             .collect()
+    }
+
+    fn note_blocked(&mut self, sight: &Sight<'_>, now_us: u64) {
+        let lanes = sight.order.lanes.iter();
+        let blocked = lanes.filter(|(id, lane)| !lane.sealed && is_blocked(sight, **id, lane));
+        let since = |id: u64| self.blocked.get(&id).copied().unwrap_or(now_us);
+        self.blocked = blocked.map(|(id, _)| (*id, since(*id))).collect();
     }
 
     fn note_weak(&mut self, sight: &Sight<'_>, now_us: u64) {
@@ -118,6 +135,17 @@ impl Watches {
         let close = CloseStripe { stripe: *id };
         vec![Kind::OpenStripe(open), Kind::CloseStripe(close)]
     }
+}
+
+/// LOG-D8: returns whether so many units lack a part of the lane that the others are no write quorum. Full units do
+/// not count: an outdated one reports itself as full, and its newer directory may still return (LOG-U10).
+fn is_blocked(sight: &Sight<'_>, id: u64, lane: &Lane) -> bool {
+    let Some(stripe) = sight.order.stripes.get(&lane.stripe) else {
+        return false;
+    };
+    let lacks = |unit: u64| sight.holdings.lacks(unit, id, lane.length) && sight.is_usable(unit);
+    let others = stripe.units.iter().filter(|unit| !lacks(**unit));
+    others.count() < stripe.write_quorum as usize
 }
 
 fn is_leaving(sight: &Sight<'_>, unit: u64) -> bool {

@@ -1,7 +1,8 @@
 //! Tests which lanes the leader seals and which stripes it closes, when it does so, and when it has to wait.
 use super::placement_tests::{Cluster, R3};
-use super::watches::{GONE_US, SETTLE_US, WEAK_US, Watches};
+use super::watches::{BLOCKED_US, GONE_US, SETTLE_US, WEAK_US, Watches};
 use crate::order::command::{CloseStripe, Kind, OpenStripe, Register, RegisterUnit, SealLane};
+use dfs_wire::v1;
 
 /// The time after which all members have been heard.
 const SETTLED_US: u64 = SETTLE_US + WEAK_US;
@@ -140,4 +141,55 @@ fn lanes_of_an_owner_that_is_gone_are_sealed_and_those_of_an_idle_one_are_not() 
     assert_eq!(look(&mut watches, &cluster, 2 * gone_us), []);
     cluster.pulses.broke(1, 1);
     assert_eq!(look(&mut watches, &cluster, 2 * gone_us), []);
+}
+
+/// Restarts a unit that holds lane 1 up to `end_idx`. If it is `damaged`, the next record is bad.
+fn restart(cluster: &mut Cluster, unit_id: u64, end_idx: u64, damaged: bool) {
+    let bad = v1::LaneRange {
+        lane: 1,
+        first_idx: end_idx,
+        end_idx: end_idx + 1,
+    };
+    let hello = v1::UnitHello {
+        unit_id,
+        ends: vec![v1::FrameEnd {
+            lane: 1,
+            end_idx,
+            ..v1::FrameEnd::default()
+        }],
+        bad_ranges: damaged.then_some(bad).into_iter().collect(),
+        ..v1::UnitHello::default()
+    };
+    cluster.holdings.hello(&cluster.order, &hello, unit_id, 0);
+}
+
+/// LOG-D8: damage below the cut, a lost end, and damage above the cut.
+#[test]
+fn a_lane_that_damage_keeps_from_its_quorum_is_sealed_once() {
+    for (end_idx, damaged) in [(4, true), (8, false), (9, true)] {
+        let (mut cluster, mut watches) = six();
+        cluster.order.lanes.get_mut(&1).expect("lane 1").length = 9;
+        let mut now_us = SETTLED_US;
+        let mut later = |cluster: &Cluster| {
+            now_us += BLOCKED_US;
+            look(&mut watches, cluster, now_us)
+        };
+        restart(&mut cluster, 1, end_idx, damaged);
+        restart(&mut cluster, 2, end_idx, damaged);
+        restart(&mut cluster, 3, 9, false);
+        assert_eq!(later(&cluster), [], "a peer may repair it");
+        restart(&mut cluster, 2, 9, false);
+        assert_eq!(later(&cluster), [], "W units are intact");
+        cluster.lives(2, 100, true);
+        assert_eq!(later(&cluster), []);
+        assert_eq!(later(&cluster), [], "a full unit may be outdated");
+        restart(&mut cluster, 3, end_idx, damaged);
+        assert_eq!(later(&cluster), [], "the timer begins again");
+        let seal = || Kind::SealLane(SealLane { lane: 1 });
+        assert_eq!(later(&cluster), [seal()]);
+        cluster.apply(seal());
+        cluster.open_lane(3, &[1, 2, 3]);
+        assert_eq!(later(&cluster), []);
+        assert_eq!(later(&cluster), [], "the new lane stays open");
+    }
 }
