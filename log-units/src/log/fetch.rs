@@ -165,6 +165,9 @@ impl Giving {
         if lane.bad_range(self.next_idx).is_some() {
             return Err(self.refused(Code::Corrupt, "it is damaged here, too"));
         }
+        if lane.lacks_sealed_end(self.next_idx) {
+            return Err(self.refused(Code::Corrupt, "it is missing here, too"));
+        }
         let until = end_idx.min(lane.given_until());
         let found = lane.frames_from(self.next_idx, until);
         let starts_here = found.first().map(Held::first_idx) == Some(self.next_idx);

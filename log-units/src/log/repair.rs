@@ -71,7 +71,7 @@ impl Repair {
 
     async fn mend(&self, memory: &mut Memory, want: &Want) {
         let peers = self.ledger.state.lock().peers_of_lane(want.lane);
-        let mut mended = false;
+        let (mut mended, mut lacking) = (false, 0);
         for at in 0..peers.len() {
             let peer = &peers[(memory.turn + at) % peers.len()];
             match self.mend_from(memory, peer, want).await {
@@ -79,10 +79,17 @@ impl Repair {
                     mended = true;
                     break;
                 }
-                Err(refusal) => self.complain(peer, &refusal),
+                Err(refusal) => {
+                    lacking += usize::from(refusal.code() == Code::Corrupt);
+                    self.complain(peer, &refusal);
+                }
             }
         }
         self.ledger.metrics.bytes_to_fetch.set(0);
+        if lacking == peers.len() {
+            self.ledger.state.lock().note_lost_everywhere(want.lane);
+            self.ledger.now_tellable();
+        }
         if !mended {
             self.find_peers(memory).await;
         }

@@ -113,6 +113,21 @@ fn old_damage_does_not_hold_stamps_back() {
     });
 }
 
+/// LOG-U6: nobody can send the frames of a sealed lane to its only unit.
+#[test]
+fn damage_in_a_sealed_lane_does_not_hold_stamps_back() {
+    run(13, |world| async move {
+        let (mut rig, appender) = ten_cut_frames(&world).await;
+        rig.world.crash(NODE);
+        damage_frame(&rig.log_disk(), appender.frames[5].bytes()).await;
+        rig.restart().await;
+        dfs_env::current().sleep(Duration::from_secs(3)).await;
+        assert!(rig.fake.known.lock().stamped_through < 6);
+        rig.fake.seal(1);
+        rig.fake.until(|known| known.stamped_through == 11).await;
+    });
+}
+
 #[test]
 fn a_lost_end_is_missed_at_base_and_corrupt_until_it_is_sent_again() {
     run(3, |world| async move {

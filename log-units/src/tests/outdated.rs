@@ -57,6 +57,22 @@ fn an_outdated_unit_takes_nothing_new_until_the_loss_is_accepted() {
     });
 }
 
+/// LOG-U6: otherwise the sequencer holds all later cuts, and stops the log when they are too many.
+#[test]
+fn an_accepted_loss_does_not_hold_stamps_back() {
+    run(5, |world| async move {
+        let (rig, _) = outdated(&world).await;
+        rig.fake.seal(1);
+        dfs_env::current().sleep(Duration::from_secs(3)).await;
+        assert_eq!(rig.fake.known.lock().stamped_through, 1);
+        let disk = rig.log_disk().open_disk();
+        disk.replace_small("ACCEPT-LOSS", Bytes::new())
+            .await
+            .expect("a file");
+        rig.fake.until(|known| known.stamped_through == 2).await;
+    });
+}
+
 #[test]
 fn lsns_that_cannot_be_served_are_named() {
     run(2, |world| async move {

@@ -161,6 +161,31 @@ async fn damage(trio: &Trio, unit: u64, frame: usize) {
     trio.disk(unit).flip_bit(&file, at, 3);
 }
 
+/// LOG-U6: a frame in the middle, and the last one.
+#[test]
+fn a_frame_holds_stamps_back_until_all_units_are_known_to_lack_it() {
+    for frame in [20, 39] {
+        run(8, |world| async move {
+            let mut trio = forty_frames(&world).await;
+            let all = trio.status(1).await.stamped_through;
+            for unit in UNITS {
+                trio.stop(unit, false);
+                damage(&trio, unit, frame).await;
+            }
+            trio.fake.seal(1);
+            trio.start(1).await;
+            trio.start(2).await;
+            dfs_env::current().sleep(Duration::from_secs(20)).await;
+            assert!(trio.status(1).await.stamped_through < all);
+            trio.start(3).await;
+            dfs_env::current().sleep(Duration::from_secs(20)).await;
+            for unit in UNITS {
+                assert_eq!(trio.status(unit).await.stamped_through, all, "{frame}");
+            }
+        });
+    }
+}
+
 /// LOG-D1: records after the damage count again once it is repaired, and the unit reports this.
 #[test]
 fn a_lossy_lane_counts_again_when_it_is_whole() {

@@ -139,11 +139,18 @@ impl Lanes {
         };
     }
 
-    /// Returns the oldest cut from `cut_seq` on that some lane does not hold durably.
-    pub(super) fn waits_for_cut(&self, cut_seq: u64) -> Option<u64> {
-        let waiting = self.waiting.iter();
-        let waits = waiting.filter_map(|id| self.lanes.get(id)?.waits_for_cut(cut_seq));
-        waits.min()
+    /// Notes that all other units lack a missing part of this lane too. For an open lane, the appender may still have it.
+    pub(super) fn note_lost_everywhere(&mut self, id: u64) {
+        if let Some(lane) = self.lanes.get_mut(&id) {
+            lane.is_lost_everywhere = lane.is_sealed();
+        }
+    }
+
+    /// Returns the oldest cut from `cut_seq` on that some lane does not hold durably. Leaves out the lanes that are `lost`.
+    pub(super) fn waits_for_cut(&self, cut_seq: u64, lost: impl Fn(&Lane) -> bool) -> Option<u64> {
+        let waiting = self.waiting.iter().filter_map(|id| self.lanes.get(id));
+        let awaited = waiting.filter(|lane| !lost(lane));
+        awaited.filter_map(|lane| lane.waits_for_cut(cut_seq)).min()
     }
 
     /// LOG-U7: marks a frame as damaged, because the data on the disk differs from what was written. Marks nothing if
@@ -303,7 +310,7 @@ mod tests {
         let torn = lanes.check(1, |lane| lane.cut(0, 1, other, 7));
         assert_eq!(torn, Some(5));
         assert_eq!(lanes.take_disagreed(), BTreeSet::from([1]));
-        assert_eq!(lanes.waits_for_cut(0), Some(7));
+        assert_eq!(lanes.waits_for_cut(0, |_| false), Some(7));
     }
 
     #[test]

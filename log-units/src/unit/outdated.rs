@@ -23,13 +23,26 @@ pub(crate) type Ends = BTreeMap<u64, u64>;
 impl Unit {
     /// Returns lanes whose end is missing here and on no other unit, with the lengths that were cut.
     pub(crate) fn lost_ends(&self) -> Ends {
-        let is_alone = |lane: &Lane| {
-            let stripe = lane.stripe.filter(|stripe| self.stripes.has(*stripe));
-            stripe.is_some_and(|stripe| !self.stripes.is_shared(stripe))
-        };
-        let lanes = self.lanes.iter().filter(|_| self.is_based());
-        let lost = lanes.filter(|(_, lane)| lane.staged_idx() < lane.cut_idx() && is_alone(lane));
+        let lacks_end = |lane: &Lane| lane.staged_idx() < lane.cut_idx() && self.is_alone(lane);
+        let lost = self.lanes.iter().filter(|(_, lane)| lacks_end(lane));
         lost.map(|(id, lane)| (id, lane.cut_idx())).collect()
+    }
+
+    /// Returns whether it is known that no other unit has the lane.
+    fn is_alone(&self, lane: &Lane) -> bool {
+        let stripe = lane.stripe.filter(|stripe| self.stripes.has(*stripe));
+        self.is_based() && stripe.is_some_and(|stripe| !self.stripes.is_shared(stripe))
+    }
+
+    /// Returns whether nobody can complete the lane. While this unit is outdated, its newer directory may return.
+    pub(super) fn is_beyond_repair(&self, lane: &Lane) -> bool {
+        let has_no_source = lane.is_lost_everywhere || (lane.is_sealed() && self.is_alone(lane));
+        has_no_source && lane.is_behind() && !self.is_held_back()
+    }
+
+    /// Notes that all other units of the lane lack a part that is missing here.
+    pub(crate) fn note_lost_everywhere(&mut self, lane: u64) {
+        self.lanes.note_lost_everywhere(lane);
     }
 
     /// Returns whether the end of a lane is lost, and no person has accepted this.

@@ -74,9 +74,11 @@ impl Unit {
 
     /// Returns the last cut up to which this unit has durable stamps and records for every cut that concerns it
     /// (LOG-U6). Cuts that the sequencer has forgotten do not count, so damage in them does not delay others.
+    /// Neither do records that are lost everywhere: the sequencer would hold all later cuts, and then stop the log.
     pub(crate) fn stamped_through(&self) -> u64 {
         let stamped = self.stamps.durable_through(self.cuts.heard.cut_seq);
-        let waits = self.lanes.waits_for_cut(self.cuts.held_from);
+        let lost = |lane: &Lane| self.is_beyond_repair(lane);
+        let waits = self.lanes.waits_for_cut(self.cuts.held_from, lost);
         waits.map_or(stamped, |seq| stamped.min(seq - 1))
     }
 

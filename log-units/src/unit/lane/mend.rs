@@ -107,6 +107,16 @@ impl Lane {
         self.staged_idx() < self.cut_idx || !self.bad.is_empty()
     }
 
+    /// Returns whether the appender can no longer send missing frames.
+    pub(crate) fn is_sealed(&self) -> bool {
+        self.sealed.is_some()
+    }
+
+    /// Returns whether the lane is sealed, and this unit cannot give the record without the help of another one.
+    pub(crate) fn lacks_sealed_end(&self, idx: u64) -> bool {
+        self.is_sealed() && self.staged_idx() < self.cut_idx && idx >= self.agreed_idx
+    }
+
     /// Returns the ranges of cut records that are missing or damaged.
     pub(crate) fn lacks(&self) -> Vec<Range<u64>> {
         let tail = self.staged_idx()..self.cut_idx;
