@@ -4,7 +4,7 @@ use super::leaving::Leaving;
 use super::placement_tests::Cluster;
 use super::touched::Touched;
 use crate::order::Outcome;
-use crate::order::command::{CloseStripe, Kind, OpenStripe, SetUnit, StripeAndUnit};
+use crate::order::command::{CloseStripe, Kind, OpenStripe, SealLane, SetUnit, StripeAndUnit};
 use dfs_wire::v1;
 use dfs_wire::v1::{StripeReach, UnitState};
 
@@ -137,4 +137,25 @@ fn a_stripe_is_not_lost_because_it_was_just_closed() {
     let reach = |now_us| holders_after(&cluster, &touched, now_us).reach;
     assert_eq!(reach(60_100_000), StripeReach::Readable);
     assert_eq!(reach(65_000_000), StripeReach::Lost);
+}
+
+/// LOG-U6: unit 3 cannot fetch past a damaged record, and reports its stamps without the rest of the lane.
+#[test]
+fn a_unit_without_the_end_of_a_sealed_lane_is_no_holder() {
+    let mut cluster = written();
+    cluster.apply(Kind::SealLane(SealLane { lane: 1 }));
+    for (unit_id, end_idx) in [(1, 10), (2, 10), (3, 4)] {
+        let hello = v1::UnitHello {
+            unit_id,
+            stamped_through: 4,
+            ends: vec![v1::FrameEnd {
+                lane: 1,
+                end_idx,
+                ..v1::FrameEnd::default()
+            }],
+            ..v1::UnitHello::default()
+        };
+        cluster.holdings.hello(&cluster.order, &hello, unit_id, 0);
+    }
+    assert_eq!(holders(&cluster, 0).all, [1, 2]);
 }

@@ -254,7 +254,20 @@ impl Holdings {
         })
     }
 
-    /// Returns the newest cut up to which the unit holds everything of its stripes, from its last report.
+    /// Returns whether the unit lacks the end of a sealed lane of the stripe. Its stamps may not show this (LOG-U6).
+    pub(crate) fn lacks_sealed_end(&self, order: &Order, unit: u64, stripe: u64) -> bool {
+        let known = self.units.get(&unit);
+        let is_reported = |id: &u64| known.is_some_and(|it| it.lanes.contains_key(id));
+        let is_damaged = |id: &u64| self.units.values().any(|it| it.lossy.contains_key(id));
+        order.lanes.iter().any(|(id, lane)| {
+            let is_kept = lane.sealed && lane.end_lsn > order.history.trim_lsn;
+            let is_short = is_kept && lane.stripe == stripe && self.lacks(unit, *id, lane.length);
+            // A unit does not report a lane whose records are all trimmed, although the order may still list it.
+            is_short && (is_reported(id) || is_damaged(id))
+        })
+    }
+
+    /// Returns the newest cut that the unit has stamped (LOG-U6), from its last report.
     pub(crate) fn stamped_through(&self, unit: u64) -> Option<u64> {
         self.units.get(&unit).map(|known| known.stamped_through)
     }
