@@ -71,7 +71,7 @@ impl Repair {
 
     async fn mend(&self, memory: &mut Memory, want: &Want) {
         let peers = self.ledger.state.lock().peers_of_lane(want.lane);
-        let (mut mended, mut lacking) = (false, 0);
+        let (mut mended, mut lacking) = (false, Vec::new());
         for at in 0..peers.len() {
             let peer = &peers[(memory.turn + at) % peers.len()];
             match self.mend_from(memory, peer, want).await {
@@ -80,18 +80,21 @@ impl Repair {
                     break;
                 }
                 Err(refusal) => {
-                    lacking += usize::from(refusal.code() == Code::Corrupt);
+                    if refusal.code() == Code::Corrupt {
+                        lacking.push(peer.unit_id);
+                    }
                     self.complain(peer, &refusal);
                 }
             }
         }
         self.ledger.metrics.bytes_to_fetch.set(0);
-        if lacking == peers.len() {
+        if !mended {
+            // No message tells a unit that a peer has become Dead.
+            lacking.extend(self.find_peers(memory).await);
+        }
+        if peers.iter().all(|peer| lacking.contains(&peer.unit_id)) {
             self.ledger.state.lock().note_lost_everywhere(want.lane);
             self.ledger.now_tellable();
-        }
-        if !mended {
-            self.find_peers(memory).await;
         }
         memory.tried(want.place(), self.env.now());
     }
@@ -116,14 +119,17 @@ impl Repair {
         self.env.timeout(PEER_WAIT, work).await.map_err(late)
     }
 
-    /// Asks the sequencer for the units' current addresses, because no unit had the data.
-    async fn find_peers(&self, memory: &mut Memory) {
+    /// Asks the sequencer for the units' current addresses, because no unit had the data. Returns the Dead units.
+    async fn find_peers(&self, memory: &mut Memory) -> Vec<u64> {
         let asking = async { self.connector.sequencer().await?.status().await };
-        if let Ok(Ok(status)) = self.in_time(asking).await {
-            let units = status.members.unwrap_or_default().units;
-            let found = units.into_iter().map(|unit| (unit.unit_id, unit.address));
-            memory.addresses = found.collect();
-        }
+        let Ok(Ok(status)) = self.in_time(asking).await else {
+            return Vec::new();
+        };
+        let units = status.members.unwrap_or_default().units;
+        let found = units.iter().map(|it| (it.unit_id, it.address.clone()));
+        memory.addresses = found.collect();
+        let dead = units.iter().filter(|it| it.state() == v1::UnitState::Dead);
+        dead.map(|it| it.unit_id).collect()
     }
 
     async fn mend_from(&self, memory: &Memory, peer: &Peer, want: &Want) -> Result<(), Refusal> {

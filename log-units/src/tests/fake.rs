@@ -56,6 +56,8 @@ pub(super) struct Known {
     pub(super) holders: BTreeSet<u64>,
     /// The units that have reported damage in the stripe.
     pub(super) torn: BTreeSet<u64>,
+    /// The units that the status shows as Dead.
+    pub(super) dead: Vec<u64>,
     /// True if the sequencer refuses units.
     pub(super) refuses: bool,
     /// The number of refusals. Each has another text.
@@ -470,10 +472,14 @@ impl Sequencer for FakeSequencer {
     async fn status(&self) -> Result<v1::SequencerStatusAnswer, Refusal> {
         let roles = self.0.roles.lock();
         let units = self.0.known.lock().units.clone().into_iter();
+        let dead = self.0.known.lock().dead.clone();
         let units = units.map(|unit_id| v1::UnitRef {
             unit_id,
             live: roles.contains_key(&unit_id),
-            state: v1::UnitState::Active.into(),
+            state: match dead.contains(&unit_id) {
+                true => v1::UnitState::Dead.into(),
+                false => v1::UnitState::Active.into(),
+            },
             ..v1::UnitRef::default()
         });
         let members = v1::Members {

@@ -186,6 +186,25 @@ fn a_frame_holds_stamps_back_until_all_units_are_known_to_lack_it() {
     }
 }
 
+/// LOG-U6: a removed unit never answers.
+#[test]
+fn a_dead_peer_does_not_hold_stamps_back() {
+    run(9, |world| async move {
+        let mut trio = forty_frames(&world).await;
+        let all = trio.status(1).await.stamped_through;
+        for unit in UNITS {
+            trio.stop(unit, false);
+            damage(&trio, unit, 20).await;
+        }
+        trio.fake.seal(1);
+        trio.start(1).await;
+        trio.start(2).await;
+        trio.fake.known.lock().dead.push(3);
+        dfs_env::current().sleep(Duration::from_secs(20)).await;
+        assert_eq!(trio.status(1).await.stamped_through, all);
+    });
+}
+
 /// LOG-D1: records after the damage count again once it is repaired, and the unit reports this.
 #[test]
 fn a_lossy_lane_counts_again_when_it_is_whole() {
