@@ -144,8 +144,12 @@ fn is_blocked(sight: &Sight<'_>, id: u64, lane: &Lane) -> bool {
         return false;
     };
     let lacks = |unit: u64| sight.holdings.lacks(unit, id, lane.length) && sight.is_usable(unit);
-    let others = stripe.units.iter().filter(|unit| !lacks(**unit));
-    others.count() < stripe.write_quorum as usize
+    let quorum = stripe.write_quorum as usize;
+    // Units that are away are not awaited if the others can take a new lane.
+    let live = stripe.units.iter().filter(|unit| sight.is_live(**unit));
+    let needs_absent = live.count() < quorum;
+    let helps = |unit: &&u64| !lacks(**unit) && (needs_absent || sight.is_there(**unit));
+    stripe.units.iter().filter(helps).count() < quorum
 }
 
 fn is_leaving(sight: &Sight<'_>, unit: u64) -> bool {

@@ -193,3 +193,14 @@ fn a_lane_that_damage_keeps_from_its_quorum_is_sealed_once() {
         assert_eq!(later(&cluster), [], "the new lane stays open");
     }
 }
+
+/// LOG-D8: no peer repairs damage above the cut.
+#[test]
+fn damage_on_one_unit_blocks_a_lane_while_another_is_away() {
+    let (mut cluster, mut watches) = six();
+    restart(&mut cluster, 1, 0, true);
+    cluster.holdings.closed(3, 3);
+    assert_eq!(look(&mut watches, &cluster, SETTLED_US), []);
+    let verdicts = look(&mut watches, &cluster, SETTLED_US + BLOCKED_US);
+    assert_eq!(verdicts, [Kind::SealLane(SealLane { lane: 1 })]);
+}
