@@ -236,7 +236,12 @@ impl Repair {
     ) -> Result<VecDeque<(u64, u128)>, Refusal> {
         let mut batches = self.frames(role, unit_id, want, true).await?;
         let mut survey = Survey::new(want);
-        while let Some(Ok(batch)) = self.in_time(batches.next()).await? {
+        while let Some(batch) = self.in_time(batches.next()).await? {
+            let batch = match batch {
+                Ok(batch) => batch,
+                // A unit that has only a part of the frames has sent nothing wrong.
+                Err(refusal) => return survey.anchors(want).map_err(|_| refusal),
+            };
             for head in batch.heads {
                 let head = FrameHead::parse(&head).map_err(|e| unreadable(want, &e))?;
                 survey.take(&head).map_err(|e| astray(want, e))?;

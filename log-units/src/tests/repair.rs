@@ -102,6 +102,36 @@ fn a_unit_that_was_away_catches_up_and_counts_again() {
     });
 }
 
+/// LOG-U6: the damage lies so far ahead that only a survey reaches it.
+#[test]
+fn damage_that_ends_a_survey_does_not_hold_stamps_back() {
+    run(10, |world| async move {
+        let mut trio = Trio::new(&world, |config| {
+            small(config);
+            (config.segment_bytes_min, config.segment_bytes_max) = (1 << 20, 4 << 20);
+        })
+        .await;
+        trio.stop(3, false);
+        trio.make(170, 30_000);
+        trio.fake.known.lock().cuts_at_once = false;
+        for unit in [1, 2] {
+            trio.give(unit, 0..170).await;
+            damage(&trio, unit, 165).await;
+        }
+        let last = trio.frames[169].clone();
+        trio.fake.cut(&[(1, last.end_idx(), last.chain_after())]);
+        trio.fake.seal(1);
+        trio.start(3).await;
+        for _ in 0..100 {
+            dfs_env::current().sleep(Duration::from_millis(200)).await;
+            if trio.status(3).await.stamped_through == 1 {
+                return;
+            }
+        }
+        panic!("unit 3 still waits for the lane");
+    });
+}
+
 /// LOG-U7: zeroes or flips any sector of one copy. A read finds the damage, or the next start does.
 #[test]
 fn every_damaged_sector_is_repaired() {
