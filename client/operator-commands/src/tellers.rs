@@ -60,12 +60,7 @@ pub(crate) async fn ask_each(
 /// Returns the addresses of all processes that should answer. A process that is gone is included only if it still has
 /// a unit or a materializer.
 pub(crate) fn addresses(members: &v1::Members, voters: Vec<String>) -> BTreeSet<String> {
-    let has_unit = |member: &v1::Member| {
-        let mut units = members.units.iter();
-        units.any(|unit| unit.node_id == member.node_id && unit.state() != v1::UnitState::Dead)
-    };
-    let is_missed =
-        |member: &&v1::Member| !member.gone || has_unit(member) || member.is_materializer();
+    let is_missed = |member: &&v1::Member| !members.is_vacated(member);
     let known = members.members.iter().filter(|member| !member.removed);
     let known = known.filter(is_missed).map(|member| member.address.clone());
     known

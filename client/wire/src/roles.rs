@@ -99,6 +99,15 @@ impl v1::Member {
     }
 }
 
+impl v1::Members {
+    /// Returns whether a process is gone, and has neither a materializer nor a unit that counts. The removal of its last
+    /// unit or its sequencer leaves such a row. Callers check the group of sequencers themselves.
+    pub fn is_vacated(&self, member: &v1::Member) -> bool {
+        let mut own = self.units.iter().filter(|it| it.node_id == member.node_id);
+        member.gone && !member.is_materializer() && own.all(|it| it.state() == v1::UnitState::Dead)
+    }
+}
+
 /// The role in the status of the sequencer that leads.
 const LEADER: &str = "leader";
 

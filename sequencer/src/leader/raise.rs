@@ -84,7 +84,7 @@ impl Understood {
     }
 }
 
-/// Returns all registered processes except clients, and all members of the group.
+/// Returns all registered processes except clients and vacated ones, and all members of the group.
 fn understood(group: &Group, board: &Board, standing: &Standing) -> Vec<Understood> {
     let known = Known::of(group);
     let own = group.metrics().borrow_watched().id;
@@ -103,17 +103,16 @@ fn understood(group: &Group, board: &Board, standing: &Standing) -> Vec<Understo
 }
 
 fn processes(seen: &mut Seen) -> Vec<Understood> {
-    let (order, pulses) = (&seen.order, &seen.memory.pulses);
-    let registered = order.members.iter();
-    let registered = registered.filter(|(id, member)| !member.removed && !order.is_client(**id));
-    let said = |id| pulses.last_beat(order, id).map_or(0, |beat| beat.format);
-    let process = registered.map(|(id, member)| Understood {
-        member: format!("node/{id}"),
+    let all = seen.members();
+    let counts =
+        |it: &&v1::Member| !it.removed && !seen.order.is_client(it.node_id) && !all.is_vacated(it);
+    let process = |member: &v1::Member| Understood {
+        member: format!("node/{}", member.node_id),
         address: member.address.clone(),
-        away: !pulses.is_beating(order, *id),
-        said: said(*id),
-    });
-    process.collect()
+        away: member.gone,
+        said: member.format,
+    };
+    all.members.iter().filter(counts).map(process).collect()
 }
 
 /// Reports the format in force, and the members that delay a newer one. Only the leader knows the latter.
@@ -140,5 +139,29 @@ fn wait(member: Understood) -> v1::FormatWait {
         member: member.member,
         away: member.away,
         format: member.said.max(FIRST_FORMAT),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::order::command::{Register, RegisterUnit, SetUnit};
+
+    #[test]
+    fn a_format_does_not_wait_for_the_process_of_a_removed_unit() {
+        let mut seen = Seen::default();
+        let nonce = vec![1; 16];
+        let register = Register {
+            node_nonce: nonce.clone(),
+            incarnation: 7,
+            units: vec![RegisterUnit { slot: 1, nonce }],
+            ..Register::default()
+        };
+        seen.order.apply(1, &Kind::Register(register).into());
+        assert_eq!(processes(&mut seen).len(), 1, "its unit is only away");
+        let (unit, state, lost) = (1, v1::UnitState::Dead as i32, true);
+        let removal = Kind::SetUnit(SetUnit { unit, state, lost });
+        seen.order.apply(2, &removal.into());
+        assert!(processes(&mut seen).is_empty());
     }
 }
