@@ -14,9 +14,9 @@ pub(super) struct Forgettable {
 
 impl Holdings {
     /// Returns the newest cut up to which W units of every touched stripe have stamped all cuts. If many cuts are
-    /// held, only open stripes count: the runs of closed ones are set aside.
+    /// held, or the trim waits for them, only open stripes count: the runs of closed ones are set aside.
     pub(super) fn forgettable(&self, order: &Order, set_aside_from: usize) -> Forgettable {
-        let sets_aside = order.cuts.len() >= set_aside_from;
+        let sets_aside = order.cuts.len() >= set_aside_from || order.trim_waits_for_cuts();
         let mut through = first_held(order) - 1;
         let mut stamped = BTreeMap::new();
         let mut waits = BTreeMap::new();

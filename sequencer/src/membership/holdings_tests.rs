@@ -526,3 +526,22 @@ fn trim_passes_what_was_set_aside() {
         assert_eq!(from, (left > 0).then_some(lsn));
     }
 }
+
+/// The units of a lost stripe never stamp its last cuts, and a quiet log needs months to hold many cuts.
+#[test]
+fn a_closed_stripe_does_not_hold_back_the_trim() {
+    let mut led = Led::new();
+    for unit in [1, 2] {
+        assert!(led.durable(unit, unit, &[(3, 0)], 0));
+    }
+    assert_eq!(led.cut(), Some(3));
+    led.apply(&Kind::CloseStripe(CloseStripe { stripe: 1 }).into());
+    for (lsn, held) in [(1, 1), (3, 0)] {
+        let pin = led.order.history.pins.entry("shard-0".into()).or_default();
+        pin.set_kind(v1::PinKind::Shard);
+        pin.lsn = lsn;
+        led.forget_now();
+        assert_eq!((led.order.trim_bound(), led.order.cuts.len()), (lsn, held));
+    }
+    assert_eq!(led.order.waiting_runs(), 1);
+}

@@ -8,12 +8,20 @@ impl Order {
     /// Returns how far trim may go: to the lowest pin, but not into cuts whose stamps exist only here (LOG-U6).
     /// Returns 0 until a shard has a snapshot, because before that its state can only be folded from LSN 1.
     pub fn trim_bound(&self) -> u64 {
+        let stamped = self.cuts.front().map_or(self.next_lsn, |cut| cut.first_lsn);
+        self.pinned_from().min(stamped)
+    }
+
+    /// Returns whether the pins would allow a trim into the held cuts.
+    pub(crate) fn trim_waits_for_cuts(&self) -> bool {
+        self.trim_bound() < self.pinned_from()
+    }
+
+    fn pinned_from(&self) -> u64 {
         let pins = &self.history.pins;
         let has_snapshot = pins.values().any(|pin| pin.kind() == PinKind::Shard);
         let lowest = pins.values().map(|pin| pin.lsn).min();
-        let stamped = self.cuts.front().map_or(self.next_lsn, |cut| cut.first_lsn);
-        let lowest = lowest.filter(|_| has_snapshot);
-        lowest.map_or(0, |lowest| lowest.min(stamped))
+        lowest.filter(|_| has_snapshot).unwrap_or(0)
     }
 
     /// LOG-I16: a trim that is already done changes nothing.
