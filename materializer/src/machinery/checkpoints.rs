@@ -143,7 +143,10 @@ impl Schedule {
             return Ok(false);
         }
         let unseen = first_lsn.max(self.quiet_until)..facts.unsigned.end;
-        let is_due = has_changes(hub, unseen).await?;
+        let is_due = match has_changes(hub, unseen).await {
+            Err(refusal) if refusal.code() == Code::Lost => true,
+            found => found?,
+        };
         match is_due {
             true => sign_through(hub, facts.unsigned.end - 1).await?,
             false => self.quiet_until = facts.unsigned.end,
@@ -265,15 +268,22 @@ async fn sign_next(
         return Err(unusable("the one before it is not valid"));
     }
     let signer = signer(hub).await?;
-    let trim_lsn = hub.log.history().await?.trim_lsn;
-    let first_lsn = trim_lsn.max(previous.map_or(0, |it| it.last_lsn) + 1);
-    // A state that may be wrong must not be signed.
-    hub.published.at_least(first_lsn).await?;
-    let (end_lsn, effects) = look(hub, move |folded| next_range(folded, first_lsn)).await?;
+    let history = hub.log.history().await?;
+    let mut first_lsn = history
+        .trim_lsn
+        .max(previous.map_or(0, |it| it.last_lsn) + 1);
+    let (leaves, effects) = loop {
+        // A state that may be wrong must not be signed.
+        hub.published.at_least(first_lsn).await?;
+        let (end_lsn, effects) = look(hub, move |folded| next_range(folded, first_lsn)).await?;
+        let records = Records::open(&*hub.log, first_lsn..end_lsn).await?;
+        match records.leaves().await {
+            Ok(leaves) => break (leaves, effects),
+            Err(refusal) => first_lsn = after_loss(&history, first_lsn, &refusal).ok_or(refusal)?,
+        }
+    };
     let cluster = look(hub, |read| state::cluster(read)).await?;
     let cluster_id = cluster.unwrap_or_default().cluster_id;
-    let records = Records::open(&*hub.log, first_lsn..end_lsn).await?;
-    let leaves = records.leaves().await?;
     let signed = hub.env.blocking(move || {
         let unsigned = Unsigned {
             cluster_id: &cluster_id,
@@ -284,6 +294,18 @@ async fn sign_next(
         unsigned.sign(&signer).map(|signed| signed.to_wire())
     });
     signed.await.ok_or_else(|| unusable("there are no records"))
+}
+
+/// Returns the LSN of the first snapshot after lost records. The chain continues there, as it would after the trim.
+pub(super) fn after_loss(
+    history: &v1::HistoryAnswer,
+    first_lsn: u64,
+    refusal: &Refusal,
+) -> Option<u64> {
+    let lost_lsn = first_lsn.max(refusal.get().lsn);
+    let saved = history.snapshots.iter().map(|it| it.lsn);
+    let next = saved.filter(|lsn| *lsn > lost_lsn).min();
+    next.filter(|_| refusal.code() == Code::Lost)
 }
 
 /// Returns where the checkpoint that begins at this LSN ends, and the effects of its records. It ends early if there are

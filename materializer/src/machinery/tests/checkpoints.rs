@@ -13,6 +13,7 @@ use dfs_wire::{Code, Refusal, v1};
 use super::formats::{in_force, says, uses};
 use super::replicas::append;
 use super::{Client, Cluster, Node, code, create, materializer, request};
+use crate::machinery::checkpoints::after_loss;
 use crate::plan::control::term_started;
 use crate::view::MemoryView;
 
@@ -140,4 +141,26 @@ fn nothing_is_signed_below_the_format_of_checkpoints() {
         node.env.sleep(Duration::from_secs(3)).await;
         assert!(chain(&mut client).await.is_empty());
     });
+}
+
+#[test]
+fn the_chain_continues_at_the_first_snapshot_after_lost_records() {
+    let snapshot = |lsn| v1::SnapshotRow {
+        lsn,
+        ..v1::SnapshotRow::default()
+    };
+    let history = v1::HistoryAnswer {
+        snapshots: vec![snapshot(10), snapshot(20)],
+        ..v1::HistoryAnswer::default()
+    };
+    for (code, first_lsn, lost_lsn, next) in [
+        (Code::Lost, 1, 5, Some(10)),
+        (Code::Lost, 1, 10, Some(20)),
+        (Code::Lost, 10, 9, Some(20)),
+        (Code::Lost, 1, 20, None),
+        (Code::Unavailable, 1, 5, None),
+    ] {
+        let refusal = Refusal::new(code, "the log", "no unit has it").at(lost_lsn);
+        assert_eq!(after_loss(&history, first_lsn, &refusal), next);
+    }
 }
