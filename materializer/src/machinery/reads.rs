@@ -395,11 +395,11 @@ pub(crate) async fn followed(hub: &RoleHub, seen: &Seen, asked: &Asked) -> Resul
         trail = onward;
     }
     let why = "it has been renamed too often since the client saw it";
-    // After any other code, released mounts would repeat this search every second.
-    let refusal = Refusal::new(Code::NotFound, format!("inode {}", request.inode), why);
-    Err(refusal
-        .because(v1::StateCause::TooManyRenames)
-        .advice("Open the file again by its present path"))
+    Err(Refusal::new(
+        Code::NotFound,
+        format!("inode {}", request.inode),
+        why,
+    ))
 }
 
 impl Read {

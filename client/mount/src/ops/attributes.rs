@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use dfs_fs::{AttrChange, Entry, Kind, When, act_for};
 use dfs_wire::Code;
 use dfs_wire::limits::{EXTENT_BYTES_MAX, INLINE_BYTES_MAX};
-use dfs_wire::v1::{Special, SpecialKind, StateCause};
+use dfs_wire::v1::{Special, SpecialKind};
 use fuser::{Errno, FileAttr, FileType, INodeNo};
 
 use super::open::Opened;
@@ -112,11 +112,6 @@ impl Mount {
         let place = self.place(ino)?;
         match Box::pin(place.fs.stat(&place.at, When::Head)).await {
             Ok(answer) => self.with(|state| state.table.accept(ino, answer)),
-            // The file may exist, so it must not be shown without links. A look-up of its new name finds it again.
-            Err(it) if it.state_cause() == StateCause::TooManyRenames => {
-                self.with(|state| state.table.set_gone(ino));
-                return Err(Errno::ESTALE);
-            }
             // A working directory that was removed still has attributes.
             Err(it) if it.code() == Code::NotFound => self.with(|state| state.table.set_gone(ino)),
             Err(refusal) => return Err(errno(refusal)),

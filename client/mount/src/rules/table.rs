@@ -96,7 +96,7 @@ pub(crate) struct Node {
     pub(crate) at: Name,
     /// The earlier such names of a file with several.
     other_names: Vec<Name>,
-    /// The cluster no longer finds it, so the mount does not follow it.
+    /// The cluster no longer has it.
     pub(crate) is_gone: bool,
     /// The ticket of its last invalidation.
     pub(crate) invalidated: u64,

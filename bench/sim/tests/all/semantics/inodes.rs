@@ -62,17 +62,6 @@ fn an_inode_is_found_again() {
             .unwrap();
         holder.remove(&file, false).await.unwrap();
         assert_eq!(names(&other, "/").await, ["e", "f", "other"]);
-
-        // A file whose renames are too many to follow is not reported as a removed one.
-        put(&other, "/other/0", "restless").await.unwrap();
-        let first = holder.stat(&at("/other/0"), When::Head).await.unwrap();
-        for number in 0..1_024 {
-            let [from, to] = [number, number + 1].map(|it| format!("/other/{it}"));
-            rename(&other, &from, &to).await.unwrap();
-        }
-        let restless = Address::of_entry(MAIN_TREE, &first);
-        let refusal = holder.stat(&restless, When::Head).await.unwrap_err();
-        assert_eq!(refusal.state_cause(), v1::StateCause::TooManyRenames);
     });
 }
 
