@@ -147,7 +147,8 @@ fn every_damaged_sector_is_repaired() {
         if !file.contains("segment") {
             continue;
         }
-        for sector in (0..count.min(400)).step_by(3) {
+        // Every third sector is zeroed, and every ninth gets a flipped bit.
+        for sector in (0..count.min(400)).filter(|it| it % 3 == 0 || it % 9 == 1) {
             let file = file.clone();
             mended += run(3, |world| async move {
                 one_sector(&world, &file, sector, sector.is_multiple_of(2)).await
@@ -163,8 +164,7 @@ async fn one_sector(world: &SimWorld, file: &str, sector: u64, restarts: bool) -
     if restarts {
         trio.stop(3, sector.is_multiple_of(4));
     }
-    // Only every third sector is tested.
-    match sector / 3 % 3 {
+    match sector % 3 {
         0 => disk.zero_sector(file, sector),
         _ => disk.flip_bit(file, sector * SECTOR + sector % SECTOR, 3),
     }
