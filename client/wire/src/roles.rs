@@ -100,6 +100,13 @@ impl v1::Member {
 }
 
 impl v1::Members {
+    /// Returns the other process that answers at the address of a member that is gone. Its answers must not count for
+    /// that member.
+    pub fn successor(&self, member: &v1::Member) -> Option<&v1::Member> {
+        let mut all = self.members.iter();
+        all.find(|it| member.gone && !it.gone && it.address == member.address)
+    }
+
     /// Returns whether a process is gone, and has neither a materializer nor a unit that counts. The removal of its last
     /// unit or its sequencer leaves such a row. Callers check the group of sequencers themselves.
     pub fn is_vacated(&self, member: &v1::Member) -> bool {

@@ -66,12 +66,19 @@ impl SequencerRole {
 
 const SEATED: &str = "its sequencer is still in the group";
 
-/// Returns whether a sequencer of the group answers at the address of this process.
+/// Returns whether the sequencer of this process is in the group.
 fn is_seated(seen: &Seen, known: &Known, node_id: u64) -> bool {
-    let own = seen.order.members.get(&node_id);
-    let own = own.filter(|own| !own.address.is_empty());
-    let mut group = known.addresses.values();
-    own.is_some_and(|own| group.any(|address| *address == own.address))
+    let all = seen.members();
+    let own = all.members.iter().find(|it| it.node_id == node_id);
+    let mut group = known.attendance();
+    own.is_some_and(|own| group.any(|(_, address, live)| runs_in(own, &all, address, live)))
+}
+
+/// Returns whether the sequencer at this address belongs to the process. If another process has taken the address, a
+/// live sequencer belongs to that one.
+fn runs_in(own: &v1::Member, all: &v1::Members, address: &str, live: bool) -> bool {
+    let is_of_successor = live && all.successor(own).is_some();
+    !address.is_empty() && own.address == address && !is_of_successor
 }
 
 /// Names the last state of a shard, for the request that gives it up.
@@ -257,5 +264,24 @@ mod tests {
         };
         assert!(refused(left).contains("no other node"));
         assert_eq!(why(&[own, gone, doubts, replica(5, 999_999)]), None);
+    }
+
+    #[test]
+    fn the_sequencer_of_a_successor_does_not_keep_a_replaced_process() {
+        let process = |node_id, gone| v1::Member {
+            gone,
+            address: "h:1".into(),
+            ..replica(node_id, 0)
+        };
+        let (old, new) = (process(1, true), process(2, false));
+        let mut all = v1::Members {
+            members: vec![old.clone()],
+            ..v1::Members::default()
+        };
+        assert!(runs_in(&old, &all, "h:1", true), "it is only silent");
+        all.members.push(new.clone());
+        assert!(runs_in(&old, &all, "h:1", false), "its own is still listed");
+        assert!(!runs_in(&old, &all, "h:1", true));
+        assert!(runs_in(&new, &all, "h:1", true));
     }
 }

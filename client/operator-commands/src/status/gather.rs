@@ -96,13 +96,14 @@ pub(crate) async fn gather(env: &Env, connector: &Arc<NodeConnector>) -> Result<
         let reply = unit_status(env, connector, &unit).await;
         (unit, reply)
     });
-    let all = &members.members;
+    let all = &members;
     let materializers = all
+        .members
         .iter()
         .filter(|member| member.is_materializer())
         .cloned();
     let materializers = materializers.map(|member| async move {
-        let reply = match successor(&member, all) {
+        let reply = match all.successor(&member) {
             Some(other) => Err(replaced(&member, other)),
             None => materializer_status(env, connector, &member).await,
         };
@@ -152,15 +153,6 @@ pub(crate) async fn leader_and_primary(
     let answers = join_all(live.map(|member| materializer_status(env, connector, member))).await;
     let primary = answers.into_iter().flatten().find(|it| it.is_primary())?;
     Some((status, primary))
-}
-
-/// Returns the other process that answers at the address of a member that is gone. Its answers must not count for
-/// that member.
-fn successor<'a>(member: &v1::Member, all: &'a [v1::Member]) -> Option<&'a v1::Member> {
-    let is_it = |other: &&v1::Member| {
-        other.node_id != member.node_id && !other.gone && other.address == member.address
-    };
-    all.iter().filter(|_| member.gone).find(is_it)
 }
 
 /// Another process has its address by now.
