@@ -318,7 +318,9 @@ impl Holdings {
         if left < CUTS_HELD_MAX as u64 {
             ends = self.candidates(order);
         }
-        let worth_it = !ends.is_empty() || forgets >= FORGET_ALONE_FROM;
+        // The pins move after the record of a snapshot, so an idle log has no later cut.
+        let frees_trim = forgets > 0 && !waits.is_empty() && order.trim_waits_for_cuts();
+        let worth_it = !ends.is_empty() || frees_trim || forgets >= FORGET_ALONE_FROM;
         worth_it.then_some(Proposal {
             ends,
             forget_through,

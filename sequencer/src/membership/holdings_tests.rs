@@ -545,3 +545,20 @@ fn a_closed_stripe_does_not_hold_back_the_trim() {
     }
     assert_eq!(led.order.waiting_runs(), 1);
 }
+
+#[test]
+fn an_idle_log_sets_runs_aside_for_the_trim_once() {
+    let mut led = Led::new();
+    for unit in [1, 2] {
+        assert!(led.durable(unit, unit, &[(3, 0)], 0));
+    }
+    assert_eq!(led.cut(), Some(3));
+    led.apply(&Kind::CloseStripe(CloseStripe { stripe: 1 }).into());
+    let pin = led.order.history.pins.entry("shard-0".into()).or_default();
+    pin.set_kind(v1::PinKind::Shard);
+    pin.lsn = 3;
+    assert_eq!(led.cut(), None);
+    assert_eq!(led.order.trim_bound(), 3);
+    let next = led.holdings.propose(&led.order, led.set_aside_from);
+    assert!(next.is_none());
+}
