@@ -68,9 +68,37 @@ async fn reaction(mut socket: TcpStream) {
 
 /// Returns the data directory of the process that answers at an address.
 pub fn directory_at(members: &v1::Members, address: &str) -> String {
-    let mut members = members.members.iter();
-    let found = members.find(|member| member.address == address && !member.removed);
-    found
+    // A replaced process keeps its row and its address.
+    let newest_first = members.members.iter().rev();
+    newest_first
+        .filter(|member| member.address == address && !member.removed)
+        .min_by_key(|member| member.gone)
         .map(|member| member.directory.clone())
         .unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_directory_is_not_that_of_a_replaced_process() {
+        let process = |directory: &str, gone| v1::Member {
+            address: "h:1".into(),
+            directory: directory.into(),
+            gone,
+            ..v1::Member::default()
+        };
+        for (old_is_gone, new_is_gone, shown) in [
+            (true, false, "new"),
+            (true, true, "new"),
+            (false, true, "old"),
+        ] {
+            let all = v1::Members {
+                members: vec![process("old", old_is_gone), process("new", new_is_gone)],
+                ..v1::Members::default()
+            };
+            assert_eq!(directory_at(&all, "h:1"), shown);
+        }
+    }
 }
