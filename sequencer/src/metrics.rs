@@ -193,7 +193,7 @@ fn order(seen: &Seen, leads: bool, now_us: u64, samples: &mut Samples) {
     stripes(seen, samples);
     copies(seen, now_us, samples);
     let members = seen.members();
-    silent(&members.members, samples);
+    silent(&Vec::from_iter(members.expected().cloned()), samples);
     let known = || {
         members
             .units

@@ -113,6 +113,14 @@ impl v1::Members {
         let mut own = self.units.iter().filter(|it| it.node_id == member.node_id);
         member.gone && !member.is_materializer() && own.all(|it| it.state() == v1::UnitState::Dead)
     }
+
+    /// Returns the processes that should run. A sequencer counts until its process is removed or replaced.
+    pub fn expected(&self) -> impl Iterator<Item = &v1::Member> {
+        self.members.iter().filter(move |it| {
+            let sequences = it.runs(RoleName::Sequencer) && self.successor(it).is_none();
+            !it.removed && (sequences || !self.is_vacated(it))
+        })
+    }
 }
 
 /// The role in the status of the sequencer that leads.
@@ -187,5 +195,26 @@ mod tests {
             assert_eq!(role.as_str().parse(), Ok(role));
         }
         assert!("units".parse::<RoleName>().is_err());
+    }
+
+    #[test]
+    fn a_vacated_or_replaced_process_is_not_expected() {
+        let process = |node_id, role: &str, address: &str| v1::Member {
+            node_id,
+            roles: vec![role.into()],
+            address: address.into(),
+            gone: node_id < 4,
+            ..v1::Member::default()
+        };
+        let all = v1::Members {
+            members: vec![
+                process(1, "unit", "a:1"),
+                process(2, "sequencer", "b:1"),
+                process(3, "sequencer", "c:1"),
+                process(4, "sequencer", "c:1"),
+            ],
+            ..v1::Members::default()
+        };
+        assert_eq!(Vec::from_iter(all.expected().map(|it| it.node_id)), [2, 4]);
     }
 }

@@ -53,9 +53,8 @@ impl Members {
     pub(in crate::commands) async fn behind(connector: &NodeConnector) -> Outcome<Members> {
         let status = connector.sequencer().await?.status().await?;
         let all = status.members.clone().unwrap_or_default();
-        let mut listed = all.members.clone();
-        listed.retain(|member| member.runs(RoleName::Sequencer) || !all.is_vacated(member));
-        listed.retain(|member| !member.removed && !member.roles.is_empty());
+        let mut listed = Vec::from_iter(all.expected().cloned());
+        listed.retain(|member| !member.roles.is_empty());
         listed.sort_by_key(|member| member.node_id);
         let answers = join_all(listed.iter().map(|member| ask(connector, member))).await;
         let (mut answered, mut silent) = (Vec::new(), Vec::new());

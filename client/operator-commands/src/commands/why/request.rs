@@ -79,8 +79,8 @@ pub(super) async fn kept(
 
 /// Returns the address of every process that may have spans.
 fn addresses(status: &v1::SequencerStatusAnswer) -> BTreeSet<String> {
-    let members = status.members.iter().flat_map(|all| &all.members);
-    let there = members.filter(|member| !member.removed && !member.address.is_empty());
+    let members = status.members.iter().flat_map(v1::Members::expected);
+    let there = members.filter(|member| !member.address.is_empty());
     let voters = status.voter_addresses.iter().cloned();
     there
         .map(|member| member.address.clone())
