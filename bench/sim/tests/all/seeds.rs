@@ -78,7 +78,7 @@ fn faults_of(
 ) -> impl Iterator<Item = Vec<String>> {
     let within = match broken {
         // A run that is only slow must not count as a hang here.
-        Broken::HollowMends => Options::default().within,
+        Broken::HollowMends | Broken::HollowCopies => Options::default().within,
         // Their tests need an error that a role logs in the first seconds. A hang alone does not count.
         Broken::LyingDisks | Broken::SkippedFrame => Duration::from_secs(10),
         Broken::ForgetfulVoter => Duration::from_secs(30),
