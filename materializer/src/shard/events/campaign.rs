@@ -125,8 +125,8 @@ impl<A> Shard<A> {
         Ok(())
     }
 
-    /// Returns whether the last folded term may have begun before the log was promoted. If its record had no stamp, it
-    /// has the log time of the promotion.
+    /// Returns whether the last folded term may be older than the promotion of the log. A record whose log time
+    /// was not yet on the log units gets the time of the promotion.
     fn predates_promotion(&self, term: u64) -> Result<bool, Failure> {
         let Some(promotion) = &self.log.promotion else {
             return Ok(false);
