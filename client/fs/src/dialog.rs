@@ -1,5 +1,6 @@
 //! Sends requests to materializers: chooses a materializer and a stream, and retries until the deadline.
 
+mod continuity;
 mod grants;
 mod kinds;
 mod link;
@@ -34,6 +35,7 @@ pub(crate) use reading::{asks_again, silent};
 pub(crate) use routes::Route;
 
 use crate::config::FsConfig;
+use continuity::Continuity;
 use grants::{Grants, Holding};
 use link::Link;
 use newest::Newest;
@@ -48,6 +50,7 @@ pub(crate) struct Dialog {
     pub(crate) routes: Routes,
     pub(crate) places: Places,
     pub(crate) newest: Newest,
+    pub(crate) continuity: Continuity,
     pub(crate) grants: Grants,
     pending_retries: Arc<PendingRetries>,
     /// The streams by address. A stream that ended is replaced at the next request.
@@ -60,6 +63,7 @@ impl Dialog {
             routes: Routes::default(),
             places: Places::new(env.random_u64()),
             newest: Newest::default(),
+            continuity: Continuity::default(),
             grants: Grants::new(),
             pending_retries: Arc::default(),
             env,
@@ -115,7 +119,7 @@ impl Dialog {
     pub(crate) async fn ask_at(
         &self,
         address: &str,
-        mut op: Op,
+        op: Op,
         slot: Option<v1::SlotUse>,
         deadline: Instant,
     ) -> Result<v1::Answer, Failed> {
@@ -128,8 +132,28 @@ impl Dialog {
                 opened.await.map_err(Failed::NotSent)?
             }
         };
+        if !link.is_checked() {
+            let checked = Box::pin(self.check_continuity(link, &op, deadline));
+            checked.await.map_err(Failed::NotSent)?;
+        }
         let holding = Holding::of(&op);
-        let request = Box::new(v1::Request {
+        let request = self.request(op, slot, deadline);
+        let mut answer = link.ask(request).await?;
+        self.grants.hear(&mut answer, holding);
+        self.newest.see(answer.lsn);
+        if link.is_checked() {
+            self.continuity.see(&answer);
+        }
+        Ok(answer)
+    }
+
+    fn request(
+        &self,
+        mut op: Op,
+        slot: Option<v1::SlotUse>,
+        deadline: Instant,
+    ) -> Box<v1::Request> {
+        Box::new(v1::Request {
             id: 0,
             deadline_us: self.left(deadline).as_micros() as u64,
             actor: self.config.actor.clone(),
@@ -140,11 +164,7 @@ impl Dialog {
             acting_for: crate::acting::named_in(&op),
             op: Some(op),
             trace: current().map(TraceContext::to_wire),
-        });
-        let mut answer = link.ask(request).await?;
-        self.grants.hear(&mut answer, holding);
-        self.newest.see(answer.lsn);
-        Ok(answer)
+        })
     }
 
     fn link_cell(&self, address: &str) -> Arc<OnceCell<Link>> {

@@ -73,6 +73,8 @@ impl Placer for Placing {
         let grant = match &self.storing {
             // No change is made in this session, so only a question shows that it has ended.
             Some(storing) => storing.confirmed(deadline).await?,
+            // FOLD-S6: another client may have this session now.
+            None if self.dialog.continuity.is_broken() => self.session.confirmed(deadline).await?,
             None => self.session.grant(deadline).await?,
         };
         let counter = grant.extents.fetch_add(1, Ordering::Relaxed) + 1;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use dfs_env::Env;
 use dfs_rpc::caller::Caller;
@@ -41,6 +42,8 @@ pub(crate) struct Link {
     /// A request is boxed, because each future on its way would otherwise hold a copy.
     queue: mpsc::Sender<Box<v1::Request>>,
     waiting: Arc<Mutex<Waiting>>,
+    /// The materializer has the log that this client knows (FOLD-S6).
+    is_checked: AtomicBool,
 }
 
 /// The callers that wait for answers. Sorted, so that they are woken in a fixed order when the stream ends.
@@ -61,7 +64,19 @@ impl Link {
         let answers = materializer.requests(caller, batches(queued)).await?;
         let waiting = Arc::new(Mutex::new(Waiting::default()));
         env.spawn("answers", hand_out(answers, waiting.clone()));
-        Ok(Link { queue, waiting })
+        Ok(Link {
+            queue,
+            waiting,
+            is_checked: AtomicBool::new(false),
+        })
+    }
+
+    pub(super) fn is_checked(&self) -> bool {
+        self.is_checked.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_checked(&self) {
+        self.is_checked.store(true, Ordering::Relaxed);
     }
 
     pub(crate) fn is_ended(&self) -> bool {

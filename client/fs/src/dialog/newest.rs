@@ -23,6 +23,10 @@ impl Newest {
         self.lsn.load(Ordering::Relaxed)
     }
 
+    pub(super) fn count_older(&self) {
+        self.older_answers.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// Returns how many answers were older than an earlier one.
     pub(crate) fn older_answers(&self) -> u64 {
         self.older_answers.load(Ordering::Relaxed)
@@ -45,7 +49,7 @@ impl Newest {
         if lsn >= floor.lsn {
             return true;
         }
-        self.older_answers.fetch_add(1, Ordering::Relaxed);
+        self.count_older();
         match &mut floor.passes {
             Some(0) => true,
             Some(passes) => {

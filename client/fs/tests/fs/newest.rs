@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use dfs_fs::{Address, Code, Consistency, Fs, FsConfig, When};
+use dfs_wire::v1;
 
-use crate::fake::Cluster;
+use crate::fake::{Cluster, Fate};
 
 const BOUNDED: Consistency = Consistency::BoundedUs(60_000_000);
 
@@ -57,4 +58,38 @@ async fn where_nobody_has_a_newer_state_only_a_read_that_may_be_stale_is_answere
         refusal.get().why.contains("of an earlier answer"),
         "{refusal}"
     );
+}
+
+/// FOLD-S6. The session stays open, as if another client had got its id.
+#[tokio::test(start_paused = true)]
+async fn a_log_with_other_records_is_not_used_unless_it_was_promoted() {
+    for is_promoted in [false, true] {
+        let cluster = Cluster::new();
+        cluster.state.lock().lists_primary = true; // so the client has only one stream
+        let fs = after_some_changes(&cluster, Duration::from_secs(10)).await;
+        let seen = cluster.state.lock().namespace.lsn;
+        let (root, new) = (Address::root(0), Address::new("/new").unwrap());
+        cluster.state.lock().later_us = 1000;
+        cluster.fates(&[Fate::Break]);
+        // The log is shorter, then longer, and at last its history begins after that record.
+        for (lsn, floor) in [(seen - 1, 0), (seen + 1, 0), (seen + 1, seen + 1)] {
+            cluster.state.lock().namespace.lsn = lsn;
+            cluster.state.lock().floor = floor;
+            fs.mkdir(&new, None, false).await.unwrap_err();
+            assert_eq!(cluster.state.lock().namespace.lsn, lsn);
+            let refusal = fs.stat(&root, When::Head).await.unwrap_err();
+            assert_eq!(refusal.code(), Code::Unavailable);
+        }
+        cluster.state.lock().floor = 0;
+        if is_promoted {
+            cluster.state.lock().history.renewals.push(v1::Renewal {
+                from_lsn: 1,
+                log_time_us: 1000,
+                ..v1::Renewal::default()
+            });
+        } else {
+            cluster.state.lock().later_us = 0; // the newest disks are back
+        }
+        fs.mkdir(&new, None, false).await.unwrap();
+    }
 }

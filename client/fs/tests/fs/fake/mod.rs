@@ -58,6 +58,9 @@ pub(crate) struct State {
     pub(crate) behind: [u64; 2],
     /// Moments before this LSN cannot be read.
     pub(crate) floor: u64,
+    /// The log time of a record is its LSN plus this.
+    pub(crate) later_us: u64,
+    pub(crate) history: v1::HistoryAnswer,
     /// Refuses sessions.
     pub(crate) full: bool,
     /// The primary finds no units for new extents; the other one refers to it.
@@ -246,6 +249,7 @@ impl Sequencer for Lister {
         };
         Ok(v1::SequencerStatusAnswer {
             members: Some(members),
+            history: Some(state.history.clone()),
             next_lsn: state.namespace.lsn + 1,
             ..v1::SequencerStatusAnswer::default()
         })

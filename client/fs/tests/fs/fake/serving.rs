@@ -145,9 +145,10 @@ impl Serving {
             Ok(served) => served,
             Err(refusal) => (0, Body::Refusal(refusal.into_wire())),
         };
-        let settings_lsn = self.state.lock().settings_lsn;
+        let state = self.state.lock();
         Some(v1::Answer {
-            settings_lsn,
+            settings_lsn: state.settings_lsn,
+            log_time_us: if lsn == 0 { 0 } else { lsn + state.later_us },
             ..answer(id, lsn, body)
         })
     }
@@ -211,11 +212,19 @@ impl Serving {
         {
             first();
         }
-        let lsn = state.namespace.lsn - state.behind[self.index];
+        let past = resolved_lsn(&op);
+        let lsn = past.unwrap_or(state.namespace.lsn - state.behind[self.index]);
         let body = match op {
             Op::Stat(stat) => Body::Entry(Box::new(state.namespace.stat(stat)?)),
             Op::List(list) => Body::Listing(Box::new(state.namespace.list(&list)?)),
-            Op::Resolve(request) if is_before(&request, state.floor) => {
+            Op::Resolve(_) if lsn > state.namespace.lsn => {
+                return Err(Refusal::new(
+                    Code::Invalid,
+                    "a moment",
+                    "it is in the future",
+                ));
+            }
+            Op::Resolve(_) if past.is_some() && lsn < state.floor => {
                 let why = "history goes back less far";
                 return Err(Refusal::new(Code::Trimmed, "a moment", why));
             }
@@ -330,7 +339,12 @@ async fn broken(out: &Out) {
     let _ = out.send(Err(refusal)).await;
 }
 
-fn is_before(request: &v1::ResolveRequest, floor: u64) -> bool {
-    let view = request.view.and_then(|view| view.view);
-    matches!(view, Some(v1::view::View::AtLsn(lsn)) if lsn < floor)
+fn resolved_lsn(op: &Op) -> Option<u64> {
+    let Op::Resolve(request) = op else {
+        return None;
+    };
+    match request.view?.view? {
+        v1::view::View::AtLsn(lsn) => Some(lsn),
+        _ => None,
+    }
 }

@@ -1,0 +1,123 @@
+//! Checks on each new stream that the log still has the newest record that this client has seen (FOLD-S6).
+//!
+//! A cluster that runs from an older copy of its disks gives the ids of lost sessions and inodes to others.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use dfs_wire::v1::answer::Body;
+use dfs_wire::v1::request::Op;
+use dfs_wire::v1::view::View as Wanted;
+use dfs_wire::{Code, Refusal, v1};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::link::Link;
+use super::{Dialog, Failed, asks_again, view_of};
+
+/// Identifies a record. The time is compared first, because a promotion can make the log shorter.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Record {
+    /// 0: it is not known.
+    log_time_us: u64,
+    lsn: u64,
+}
+
+#[derive(Default)]
+pub(crate) struct Continuity {
+    /// The newest record in the answers of checked streams.
+    seen: Mutex<Record>,
+    is_broken: AtomicBool,
+}
+
+impl Continuity {
+    pub(super) fn see(&self, answer: &v1::Answer) {
+        let (log_time_us, lsn) = (answer.log_time_us, answer.lsn);
+        let mut seen = self.seen.lock();
+        *seen = Record { log_time_us, lsn }.max(*seen);
+    }
+
+    /// Returns whether the last check has found that the log lacks the record.
+    pub(crate) fn is_broken(&self) -> bool {
+        self.is_broken.load(Ordering::Relaxed)
+    }
+
+    /// The check waits for a replica that lags, so requests that such a replica can answer go without it.
+    fn is_needed_for(&self, op: &Op) -> bool {
+        match (op, view_of(op)) {
+            (Op::Mutate(_) | Op::Place(_), _) => true,
+            (Op::OpenSession(_) | Op::KeepSession(_) | Op::CloseSession(_), _) => true,
+            (_, Some(Wanted::Linearizable(_) | Wanted::Leased(_))) => true,
+            (_, Some(Wanted::AtLeastLsn(_) | Wanted::BoundedUs(_))) => self.is_broken(),
+            _ => false,
+        }
+    }
+}
+
+impl Dialog {
+    /// Refuses if `op` must not be sent on this stream. A refusal is not final, because the newest disks may return.
+    pub(super) async fn check_continuity(
+        &self,
+        link: &Link,
+        op: &Op,
+        deadline: Instant,
+    ) -> Result<(), Refusal> {
+        let continuity = &self.continuity;
+        let seen = *continuity.seen.lock();
+        if seen.log_time_us == 0 {
+            link.set_checked();
+            return Ok(());
+        }
+        if !continuity.is_needed_for(op) {
+            return Ok(());
+        }
+        let view = Some(Wanted::AtLsn(seen.lsn));
+        let view = Some(v1::View { view });
+        let request = self.request(Op::Resolve(v1::ResolveRequest { view }), None, deadline);
+        let answer = link.ask(request).await.map_err(Failed::into_refusal)?;
+        let refusal = match answer.body {
+            Some(Body::Refusal(refusal)) => Some(Refusal::from(refusal)),
+            _ => None,
+        };
+        let is_missing = match refusal {
+            None if answer.log_time_us == 0 => continuity.is_broken(),
+            None => answer.log_time_us != seen.log_time_us,
+            Some(refusal) => match refusal.code() {
+                // The log ends before this LSN.
+                Code::Invalid => true,
+                Code::Trimmed => continuity.is_broken(),
+                code if asks_again(code) || continuity.is_broken() => return Err(refusal),
+                // The node denies the caller or cannot read the log. Its answer to `op` may name the primary.
+                _ => return Ok(()),
+            },
+        };
+        if is_missing && !self.was_renewed(seen).await.unwrap_or(false) {
+            return Err(self.note_missing(seen));
+        }
+        continuity.is_broken.store(false, Ordering::Relaxed);
+        link.set_checked();
+        Ok(())
+    }
+
+    /// Returns whether a promotion has changed or lost the record. Then no id is assigned again (FOLD-T2).
+    async fn was_renewed(&self, seen: Record) -> Result<bool, Refusal> {
+        let status = self.connector.sequencer().await?.status().await?;
+        let renewals = status.history.unwrap_or_default().renewals;
+        let covers =
+            |it: &v1::Renewal| it.from_lsn <= seen.lsn && seen.log_time_us < it.log_time_us;
+        Ok(renewals.iter().any(covers))
+    }
+
+    fn note_missing(&self, seen: Record) -> Refusal {
+        let why = format!(
+            "its log lacks the record that this client has seen at LSN {}",
+            seen.lsn
+        );
+        let advice = "If the cluster was restored from an older copy, restart this client";
+        let refusal = Refusal::new(Code::Unavailable, "cannot use the cluster", why).advice(advice);
+        if !self.continuity.is_broken.swap(true, Ordering::Relaxed) {
+            tracing::error!(%refusal, advice, "the cluster has lost records");
+        }
+        self.newest.count_older();
+        refusal
+    }
+}
