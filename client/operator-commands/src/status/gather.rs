@@ -142,6 +142,26 @@ pub(crate) async fn gather(env: &Env, connector: &Arc<NodeConnector>) -> Result<
     Ok(seen)
 }
 
+/// Like `gather`, for the check before a destructive step. Retries until a leader answers that knows which members are away.
+pub(crate) async fn gather_from_leader(
+    env: &Env,
+    connector: &Arc<NodeConnector>,
+    within: Duration,
+) -> Result<Seen, Refusal> {
+    let deadline = env.now() + within;
+    loop {
+        let refusal = match gather(env, connector).await {
+            Ok(seen) if seen.is_led() && !seen.status.sequencer.awaits_members => return Ok(seen),
+            Ok(_) => Refusal::new(Code::Unavailable, "the sequencers", "no leader is ready"),
+            Err(refusal) => refusal,
+        };
+        if refusal.is_final() || env.now() >= deadline {
+            return Err(refusal);
+        }
+        env.sleep(ASK_EVERY).await;
+    }
+}
+
 /// Asks only the sequencer and the materializers. Returns `None` if no primary answers.
 pub(crate) async fn leader_and_primary(
     env: &Env,

@@ -1,6 +1,6 @@
 //! Tests how long commands wait for a leader.
 #![allow(clippy::unwrap_used, reason = "tests")]
-use super::{gather, losses};
+use super::{gather, gather_from_leader, losses};
 use async_trait::async_trait;
 use dfs_env::Env;
 use dfs_env::sim::SimWorld;
@@ -150,6 +150,10 @@ fn found(voters: u64, elected_within: Duration) -> (bool, u128) {
         connector.answer_at(HERE);
         let seen = gather(&env, &connector).await.unwrap();
         let took = env.now() - begun;
+        // A check before a removal waits longer, and never accepts the answer of a follower.
+        let within = Duration::from_secs(10);
+        let checked = gather_from_leader(&env, &connector, within).await;
+        assert_eq!(checked.is_ok(), elected_within < within);
         reply.send((seen.is_led(), took.as_millis() / 100)).unwrap();
     });
     tells.try_recv().unwrap()

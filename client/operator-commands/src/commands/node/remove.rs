@@ -6,7 +6,7 @@ use super::named::Named;
 use super::refusals;
 use super::row::{Row, State, rows};
 use crate::status::Seen;
-use crate::status::gather::{gather, patiently};
+use crate::status::gather::{gather, gather_from_leader, patiently};
 use crate::status::problems::groups::alone_without;
 use crate::status::problems::irreplaceable;
 use crate::status::slices::{Divided, Slices};
@@ -217,17 +217,18 @@ async fn carry_out(group: &Group<'_>, removal: Removal) -> Result<(), Refusal> {
 }
 
 /// Asks what the removal would lose. A sequencer of an older build cannot say: then the answer is empty.
-async fn would_be_lost(group: &Group<'_>, name: &Named) -> v1::Loss {
+async fn would_be_lost(group: &Group<'_>, name: &Named) -> Outcome<v1::Loss> {
     let op = match *name {
         Named::Unit(unit_id) => Op::UnitLoss(v1::UnitLossRequest { unit_id }),
         Named::Materializer(node_id) | Named::Node(node_id) => {
             Op::NodeLoss(v1::NodeLossRequest { node_id })
         }
-        Named::Sequencer(_) | Named::Address(_) => return v1::Loss::default(),
+        Named::Sequencer(_) | Named::Address(_) => return Ok(v1::Loss::default()),
     };
     match group.try_ask(op).await {
-        Ok(Answer::UnitLoss(loss) | Answer::NodeLoss(loss)) => loss,
-        _ => v1::Loss::default(),
+        Ok(Answer::UnitLoss(loss) | Answer::NodeLoss(loss)) => Ok(loss),
+        Err(refusal) if !refusal.is_final() => Err(refusal.into()),
+        _ => Ok(v1::Loss::default()),
     }
 }
 
@@ -252,14 +253,23 @@ async fn left_alone(group: &Group<'_>, unit: u64) -> String {
 async fn check_loss(group: &Group<'_>, name: &Named, args: &Args) -> Outcome<v1::Loss> {
     let call = group.call;
     let loss = match call.options.dry_run || stdin().is_terminal() {
-        true => would_be_lost(group, name).await,
+        true => would_be_lost(group, name).await?,
         false => v1::Loss::default(),
     };
     let (Named::Materializer(id) | Named::Node(id)) = *name else {
         return Ok(loss);
     };
-    let Ok(seen) = gather(&call.env, &group.connector).await else {
-        return Ok(loss);
+    // The sequencer has the same name for the last state, so one `--give-up` passes both checks.
+    let state = format!("shard:{CONTROL_SHARD}");
+    let seen = match gather_from_leader(&call.env, &group.connector, call.options.timeout()).await {
+        Ok(seen) => seen,
+        Err(_) if args.give_up.as_ref() == Some(&state) && !call.options.dry_run => {
+            return Ok(loss);
+        }
+        Err(refusal) => {
+            let what = format!("cannot ask the sequencer whether {name} has the last copy of data");
+            return Err(refusal.naming(what).into());
+        }
     };
     let Some(why) = irreplaceable(&seen, id) else {
         for note in last_slices(&seen, name, id) {
@@ -267,8 +277,6 @@ async fn check_loss(group: &Group<'_>, name: &Named, args: &Args) -> Outcome<v1:
         }
         return Ok(loss);
     };
-    // The sequencer has the same name for the last state, so one `--give-up` passes both checks.
-    let state = format!("shard:{CONTROL_SHARD}");
     let may_continue = match &args.give_up {
         Some(given) => *given == state,
         None => stdin().is_terminal(),
