@@ -6,7 +6,7 @@ use dfs_cli::address::Address;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::{Call, ResolvedAddress};
-use dfs_fs::{Code, Entry, Kind, Refusal, When};
+use dfs_fs::{Code, Entry, Kind, Refusal, Seen, When};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fmt::Display;
@@ -128,6 +128,19 @@ pub(crate) async fn are_in_one_cluster(
     Ok(from.id().await? == to.id().await?)
 }
 
+/// Reads the current entry for a check before a copy or a move.
+pub(crate) async fn found(place: &ResolvedAddress) -> Outcome<Option<Seen<Entry>>> {
+    Ok(answered(place.fs.find(&place.at, When::Head).await)?)
+}
+
+/// The copy or the move itself reports a final refusal. After an outage, however, it could succeed without the check.
+fn answered<T>(found: Result<Option<T>, Refusal>) -> Result<Option<T>, Refusal> {
+    match found {
+        Err(refusal) if refusal.is_final() => Ok(None),
+        found => found,
+    }
+}
+
 /// Refuses to replace a file by a symlink that leads to it. The symlink would lead to itself, and the file would be
 /// lost.
 pub(crate) async fn refuse_onto_its_end(
@@ -139,8 +152,8 @@ pub(crate) async fn refuse_onto_its_end(
     if entry.kind != Kind::Symlink {
         return Ok(());
     }
-    let Ok(Some(there)) = to.fs.find(&to.at, When::Head).await else {
-        return Ok(()); // the copy or the move itself reports the error
+    let Some(there) = found(to).await? else {
+        return Ok(());
     };
     let leads = from.fs.leads_to(&from.at, from.when, entry, &there);
     if there.is_directory() || !leads.await? {
@@ -194,4 +207,15 @@ async fn missing_above(from: &ResolvedAddress, to: &ResolvedAddress) -> Option<A
     let above = to.elsewhere(&path[..end]).ok()?;
     let found = above.fs.find(&above.at, When::Head).await;
     matches!(found, Ok(None)).then_some(above.typed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Code, Refusal, answered};
+
+    #[test]
+    fn an_outage_does_not_count_as_a_missing_entry() {
+        let fails = |code| answered::<()>(Err(Refusal::new(code, "/f", ""))).is_err();
+        assert!(fails(Code::TimedOut) && fails(Code::Unavailable) && !fails(Code::WrongKind));
+    }
 }

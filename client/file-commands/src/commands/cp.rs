@@ -137,9 +137,9 @@ async fn refuse_same_file(from: &ResolvedAddress, seen: &Entry, to: &ResolvedAdd
     if is_past_or_other_tree || from.at == to.at || !seen.is_file() || seen.links > 1 {
         return Ok(());
     }
-    let there = to.fs.find(&to.at, When::Head).await;
-    if !there.is_ok_and(|there| there.is_some_and(|there| there.inode == seen.inode)) {
-        return Ok(()); // the copy itself reports the error
+    let there = target::found(to).await?;
+    if there.is_none_or(|there| there.inode != seen.inode) {
+        return Ok(());
     }
     let what = format!("cannot copy {} to {}", from.typed, to.typed);
     let advice = "Choose another name";

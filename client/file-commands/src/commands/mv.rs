@@ -6,7 +6,7 @@ use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::wrote::Wrote;
 use dfs_cli::{Call, ResolvedAddress};
 use dfs_fs::{Entry, Seen};
-use futures::future::join;
+use futures::future::try_join;
 use serde_json::json;
 use std::ffi::OsString;
 
@@ -54,7 +54,7 @@ async fn rename(
     let from = call.target(source).await?;
     let to = target::at(&from, target, into)?;
     target::same_cluster(call, &from, &to).await?;
-    let (here, there) = join(found(&from), found(&to)).await;
+    let (here, there) = try_join(target::found(&from), target::found(&to)).await?;
     if let (Some(here), Some(there)) = (&here, &there) {
         refuse_same_file(&from, here, &to, there).await?;
     }
@@ -76,11 +76,6 @@ async fn rename(
         fields: json!({ "to": String::from_utf8_lossy(&[b"/", to.at.path()].concat()), "inode": done.inode }),
         lsn: done.lsn,
     })
-}
-
-/// If this read fails, the rename itself reports the error.
-async fn found(place: &ResolvedAddress) -> Option<Seen<Entry>> {
-    place.fs.find(&place.at, place.when).await.ok().flatten()
 }
 
 /// Refuses to rename one name of a file to another of its names, because this would move nothing. Refuses to rename a

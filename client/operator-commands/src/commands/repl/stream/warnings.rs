@@ -13,8 +13,8 @@ pub(super) async fn confirm_replaced_files(
     target: &StreamEnd,
 ) -> Outcome {
     let (Some(lsn), Some(_)) = (
-        lsn_with_entries(target).await,
-        lsn_with_entries(source).await,
+        lsn_with_entries(target).await?,
+        lsn_with_entries(source).await?,
     ) else {
         return Ok(());
     };
@@ -30,9 +30,9 @@ pub(super) async fn confirm_replaced_files(
 }
 
 /// Returns the present LSN, if the directory has entries.
-async fn lsn_with_entries(end: &StreamEnd) -> Option<u64> {
-    let seen = Box::pin(end.fs.stat(&end.top, When::Head)).await.ok()?;
-    (seen.value.children > 0).then_some(seen.lsn)
+async fn lsn_with_entries(end: &StreamEnd) -> Outcome<Option<u64>> {
+    let seen = Box::pin(end.fs.find(&end.top, When::Head)).await?;
+    Ok(seen.filter(|it| it.value.children > 0).map(|it| it.lsn))
 }
 
 pub(super) async fn of_opposite_stream(call: &Call, source: &StreamEnd, target: &StreamEnd) {
