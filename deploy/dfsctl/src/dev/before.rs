@@ -3,10 +3,10 @@ use super::directory::{DevDirectory, Running};
 use dfs_cli::Outcome;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::fs;
+use std::{fs, io};
 
 pub(super) struct Before {
-    /// `None` if there already was a system, because all files may belong to it.
+    /// `None` if there already was a system, or if the directory cannot be listed. Then no file counts as new.
     names: Option<BTreeSet<OsString>>,
     existed: bool,
 }
@@ -15,7 +15,7 @@ impl Before {
     pub(super) fn look(directory: &DevDirectory) -> Outcome<Before> {
         let made = directory.state()?.is_some();
         Ok(Before {
-            names: (!made).then(|| names(directory)),
+            names: (!made).then(|| names(directory)).flatten(),
             existed: directory.path().exists(),
         })
     }
@@ -33,7 +33,7 @@ impl Before {
         let Ok(Some(_held)) = directory.lock() else {
             return;
         };
-        for name in names(directory).difference(before) {
+        for name in names(directory).unwrap_or_default().difference(before) {
             let path = directory.path().join(name);
             // If a file cannot be removed, the next start reports it.
             let _ = match path.is_dir() {
@@ -47,8 +47,29 @@ impl Before {
     }
 }
 
-fn names(directory: &DevDirectory) -> BTreeSet<OsString> {
-    let entries = fs::read_dir(directory.path()).into_iter().flatten();
-    let entries = entries.filter_map(Result::ok);
-    entries.map(|entry| entry.file_name()).collect()
+fn names(directory: &DevDirectory) -> Option<BTreeSet<OsString>> {
+    match fs::read_dir(directory.path()) {
+        Ok(entries) => entries.map(|entry| Some(entry.ok()?.file_name())).collect(),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            // `missing/../old` leads to an existing directory as soon as the start has made `missing`.
+            let mut missing = directory.path().ancestors().take_while(|at| !at.exists());
+            missing.all(|at| !at.ends_with("..")).then(BTreeSet::new)
+        }
+        Err(_) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{DevDirectory, names};
+
+    #[test]
+    fn a_failed_listing_does_not_count_as_empty() {
+        let top = tempfile::tempdir().expect("a directory");
+        std::fs::write(top.path().join("file"), "").expect("written");
+        for (path, is_known) in [("new/dev", true), ("new/../dev", false), ("file", false)] {
+            let directory = DevDirectory::new(Some(top.path().join(path)));
+            assert!(directory.is_ok_and(|it| names(&it).is_some() == is_known));
+        }
+    }
 }
