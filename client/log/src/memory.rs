@@ -43,6 +43,7 @@ struct State {
     log_time_us: u64,
     waiting: Vec<Waker>,
     history: v1::HistoryAnswer,
+    lost_below: Lsn,
 }
 
 struct Lane {
@@ -106,6 +107,11 @@ impl MemoryLog {
     /// Refuses reads below this LSN from now on. Pins do not prevent it.
     pub fn trim(&self, trim_lsn: Lsn) {
         self.state.lock().history.trim_lsn = trim_lsn;
+    }
+
+    /// Refuses new reads below this LSN with `Lost`.
+    pub fn lose_below(&self, lsn: Lsn) {
+        self.state.lock().lost_below = lsn;
     }
 
     /// Says that the log was promoted: see `v1::Renewal`.
@@ -176,6 +182,9 @@ impl SharedLog for MemoryLog {
             let what = format!("cannot read the log at LSN {from}");
             let refusal = Refusal::new(Code::Trimmed, what, why);
             return Err(refusal.at(trim_lsn));
+        }
+        if from < self.state.lock().lost_below {
+            return Err(Refusal::new(Code::Lost, "the log", "records are lost").at(from));
         }
         let state = self.state.clone();
         Ok(Follower::new(Reader {

@@ -44,14 +44,14 @@ async fn digest_at(hub: &Arc<RoleHub>, lsn: u64) -> Result<(u64, u64), Refusal> 
         );
         return Err(Refusal::new(Code::Invalid, format!("LSN {lsn}"), why));
     }
-    let refolded = refold(hub, lsn).await?;
+    let refolded = refold(hub, lsn, lsn, lsn).await?.0.stamp();
     let live = hub.published.folded(lsn).await?;
     let held = hub.on_store(move || state::digest(&*live, lsn)).await?;
     match held.map_err(view_failed)? {
-        Some(held) if held != refolded.0 => {
+        Some(held) if held != refolded.digest => {
             let why = format!(
                 "its digest is {held:016x}, but folding the log gives {:016x}",
-                refolded.0
+                refolded.digest
             );
             Err(Refusal::new(
                 Code::Corrupt,
@@ -59,7 +59,7 @@ async fn digest_at(hub: &Arc<RoleHub>, lsn: u64) -> Result<(u64, u64), Refusal> 
                 why,
             ))
         }
-        _ => Ok(refolded),
+        _ => Ok((refolded.digest, refolded.log_time_us)),
     }
 }
 
@@ -75,12 +75,11 @@ pub(crate) async fn aside(
     };
     let mut snapshot_max = agreed.lsn;
     loop {
-        let (folder, begun_lsn) = begin(hub, snapshot_max).await?;
         // A store keeps only its last digests, so this one is read before the rest is folded.
-        let folder = fold_frames_to(hub, folder, agreed.lsn.min(lsn), lsn).await?;
+        let (folder, begun_lsn) = refold(hub, snapshot_max, agreed.lsn.min(lsn), lsn).await?;
         let at_agreed = folder.digest_at(agreed.lsn).map_err(view_failed)?;
         if begun_lsn == 0 || at_agreed == Some(agreed.digest) {
-            return Ok(fold_to(hub, folder, lsn).await?.stamp().digest);
+            return Ok(fold_frames_to(hub, folder, lsn, lsn).await?.stamp().digest);
         }
         tracing::warn!(
             begun_lsn,
@@ -90,25 +89,27 @@ pub(crate) async fn aside(
     }
 }
 
-/// Returns (digest, log time). Begins from a snapshot if the log does not go back to LSN 1, if it was trimmed in the
-/// meantime, or if a part of it is lost.
-async fn refold(hub: &Arc<RoleHub>, lsn: u64) -> Result<(u64, u64), Refusal> {
-    let (folder, begun_lsn) = begin(hub, lsn).await?;
-    let folded = match fold_to(hub, folder, lsn).await {
-        Err(refusal)
-            if refusal.code() == Code::Trimmed || begun_lsn == 0 && is_unreadable(&refusal) =>
-        {
-            let view = scratch_store::open(hub).await;
-            let history = load::history(hub).await?;
-            let Ok(Some(_)) = load_into(hub, &view, &history, lsn, &held(hub)?).await else {
-                return Err(refusal);
-            };
-            fold_to(hub, Folder::new(view).map_err(view_failed)?, lsn).await
-        }
-        folded => folded,
+/// Folds into a new store, as far as `fold_frames_to` does. Begins from a snapshot at or below `snapshot_max` if the log
+/// does not go back to LSN 1, if it was trimmed in the meantime, or if a part of it is lost. Also returns the LSN of that
+/// snapshot, or 0.
+async fn refold(
+    hub: &Arc<RoleHub>,
+    snapshot_max: u64,
+    least_lsn: u64,
+    lsn: u64,
+) -> Result<(Folder, u64), Refusal> {
+    let (folder, begun_lsn) = begin(hub, snapshot_max).await?;
+    let refusal = match fold_frames_to(hub, folder, least_lsn, lsn).await {
+        Err(it) if it.code() == Code::Trimmed || begun_lsn == 0 && is_unreadable(&it) => it,
+        folded => return Ok((folded?, begun_lsn)),
     };
-    let stamp = folded?.stamp();
-    Ok((stamp.digest, stamp.log_time_us))
+    let view = scratch_store::open(hub).await;
+    let history = load::history(hub).await?;
+    let loaded = load_into(hub, &view, &history, snapshot_max, &held(hub)?).await;
+    let begun_lsn = loaded.ok().flatten().ok_or(refusal)?;
+    let folder = Folder::new(view).map_err(view_failed)?;
+    let folder = fold_frames_to(hub, folder, least_lsn, lsn).await?;
+    Ok((folder, begun_lsn))
 }
 
 /// Returns whether no unit that answers has the records.
@@ -150,10 +151,6 @@ pub(super) async fn load_into(
     let has_failed = loaded.is_err() && hub.env.blocking(move || view.persist()).await.is_err();
     scratch_store::check_disk(hub, has_failed)?;
     loaded
-}
-
-async fn fold_to(hub: &Arc<RoleHub>, folder: Folder, lsn: u64) -> Result<Folder, Refusal> {
-    fold_frames_to(hub, folder, lsn, lsn).await
 }
 
 /// Folds at least up to `least_lsn`, and at most up to `lsn`. It stops within a frame only at the latter.

@@ -321,3 +321,26 @@ fn it_begins_from_a_snapshot_that_all_agreed_on() {
         replicas.all_agree().await;
     });
 }
+
+#[test]
+fn a_refold_begins_from_a_snapshot_if_earlier_records_are_lost() {
+    SimWorld::run(760, |world| async move {
+        let (mut cluster, _shelf) = super::snapshots::cluster(&world, 0);
+        cluster.settings.replicas = 2;
+        cluster.settings.digest_every = EVERY;
+        let (mut replicas, mut client) = Replicas::of(cluster, 2).await;
+        let taken = client.snapshot().await.unwrap().lsn;
+        replicas.write(&mut client).await;
+        let env = replicas.node(1).env.clone();
+        env.sleep(Duration::from_secs(1)).await;
+        replicas.cluster.log.lose_below(taken);
+        replicas.rot(2);
+        for _ in 0..2 * EVERY {
+            if replicas.write_one(&mut client).await.is_err() {
+                break;
+            }
+        }
+        let failed = env.timeout(Duration::from_secs(60), replicas.node(2).role.failed());
+        assert!(failed.await.is_ok_and(|it| it.code() == Code::Corrupt));
+    });
+}
