@@ -54,11 +54,7 @@ pub(super) fn is_needed(seen: &Seen, unit: u64) -> bool {
 /// Names the LSNs that no live unit can serve. Returns an empty text if the whole log can be read, as far as is
 /// known.
 pub(crate) fn unreadable(seen: &Seen) -> String {
-    let stripes = seen.status.sequencer.stripes.iter();
-    let lacks = stripes.filter_map(|stripe| lack(seen, stripe));
-    let out = lacks.filter(|(lack, _)| !matches!(lack, Lack::OneLeft(_)));
-    let (lacks, ranges): (Vec<Lack>, Vec<Ranges>) = out.unzip();
-    let ranges = joined(ranges.concat());
+    let (lacks, ranges) = unreadable_ranges(seen);
     match (ranges.is_empty(), lacks.contains(&Lack::SomeLost)) {
         (true, _) => String::new(),
         (false, true) => format!("some of {}", shown(&ranges)),
@@ -66,16 +62,25 @@ pub(crate) fn unreadable(seen: &Seen) -> String {
     }
 }
 
+fn unreadable_ranges(seen: &Seen) -> (Vec<Lack>, Ranges) {
+    let stripes = seen.status.sequencer.stripes.iter();
+    let lacks = stripes.filter_map(|stripe| lack(seen, stripe));
+    let out = lacks.filter(|(lack, _)| !matches!(lack, Lack::OneLeft(_)));
+    let (lacks, ranges): (Vec<Lack>, Vec<Ranges>) = out.unzip();
+    (lacks, joined(ranges.concat()))
+}
+
 /// Says why the state cannot be computed again from the newest snapshot and the log, if a reason is known.
 pub(super) fn obstacle(seen: &Seen) -> Option<String> {
-    let lsns = unreadable(seen);
-    if !is_readable_after_snapshot(seen) {
-        return Some(format!("{lsns} of the log cannot be read"));
+    let (_, ranges) = unreadable_ranges(seen);
+    let history = seen.status.sequencer.history.as_ref();
+    let newest = history.and_then(|it| it.snapshots.iter().max_by_key(|row| row.lsn));
+    let saved_lsn = newest.map_or(0, |it| it.lsn);
+    if ranges.iter().any(|(_, last)| *last >= saved_lsn) {
+        return Some(format!("{} of the log cannot be read", unreadable(seen)));
     }
-    let history = seen.status.sequencer.history.as_ref()?;
-    let newest = history.snapshots.iter().max_by_key(|it| it.lsn)?;
-    let needs_snapshot = history.trim_lsn > 1 || !lsns.is_empty();
-    (needs_snapshot && may_lack_extents(seen, newest))
+    let needs_snapshot = history?.trim_lsn > 1 || !ranges.is_empty();
+    (needs_snapshot && may_lack_extents(seen, newest?))
         .then(|| "one of the last two snapshots of the state cannot be read".to_owned())
 }
 
@@ -88,17 +93,6 @@ fn may_lack_extents(seen: &Seen, snapshot: &v1::SnapshotRow) -> bool {
             .groups
             .iter()
             .any(|it| groups::is_unreadable(seen, it))
-}
-
-fn is_readable_after_snapshot(seen: &Seen) -> bool {
-    let history = seen.status.sequencer.history.iter();
-    let saved_lsn = history.flat_map(|it| &it.snapshots).map(|it| it.lsn).max();
-    let stripes = seen.status.sequencer.stripes.iter();
-    stripes
-        .filter_map(|stripe| lack(seen, stripe))
-        .filter(|(lack, _)| !matches!(lack, Lack::OneLeft(_)))
-        .flat_map(|(_, ranges)| ranges)
-        .all(|(_, last)| saved_lsn.is_some_and(|lsn| lsn > last))
 }
 
 /// Returns whether the unit lacks records that no unit has. Then a repair is impossible.
