@@ -80,30 +80,18 @@ impl Fs {
     /// Releases a file in the background, with retries, because a session can outlast an outage. The caller must never
     /// hold the file again: a late retry would end that hold too. The retries end when the client is dropped.
     pub fn release_later(&self, tree: u64, inode: u64) {
-        let fs = self.clone();
+        if self.dry_run {
+            return;
+        }
+        // A clone of the client would keep its session and its locks after the caller has dropped it.
+        let (session, only) = (self.shared.session.clone(), self.only_session);
+        let env = self.env().clone();
+        let request = v1::Mutate {
+            op: Some(release_of(tree, inode, &[])),
+            ..v1::Mutate::default()
+        };
         self.env().spawn("release", async move {
-            let only = fs.only_session;
-            if only.is_some_and(|it| fs.has_session_ended(it)) {
-                return;
-            }
-            let released = Box::pin(fs.release(tree, inode)).await;
-            if fs.dry_run || released.err().is_none_or(|it| it.is_final()) {
-                return;
-            }
-            // A clone of the client would keep its session and its locks after the caller has dropped it.
-            let (env, session) = (fs.env().clone(), fs.shared.session.clone());
-            drop(fs);
-            let others = Vec::new();
-            let request = v1::Mutate {
-                op: Some(mutate::Op::Release(v1::Release {
-                    tree,
-                    inode,
-                    others,
-                })),
-                ..v1::Mutate::default()
-            };
-            for _ in 1..RELEASE_ATTEMPTS_MAX {
-                env.sleep(RELEASE_AGAIN_AFTER).await;
+            for _ in 0..RELEASE_ATTEMPTS_MAX {
                 if only.is_some_and(|it| session.has_ended(it)) {
                     return;
                 }
@@ -111,6 +99,7 @@ impl Fs {
                 if released.err().is_none_or(|it| it.is_final()) {
                     return;
                 }
+                env.sleep(RELEASE_AGAIN_AFTER).await;
             }
             tracing::warn!(inode, "a file may be held until its session ends");
         });
@@ -143,12 +132,15 @@ impl Fs {
         inode: u64,
         others: &[u64],
     ) -> Result<Committed, Refusal> {
-        let (what, others) = (format!("inode {inode}"), others.to_vec());
-        let release = v1::Release {
-            tree,
-            inode,
-            others,
-        };
-        self.mutate_there(&what, mutate::Op::Release(release)).await
+        let (what, release) = (format!("inode {inode}"), release_of(tree, inode, others));
+        self.mutate_there(&what, release).await
     }
+}
+
+fn release_of(tree: u64, inode: u64, others: &[u64]) -> mutate::Op {
+    mutate::Op::Release(v1::Release {
+        tree,
+        inode,
+        others: others.to_vec(),
+    })
 }
