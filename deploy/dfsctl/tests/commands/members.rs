@@ -94,6 +94,14 @@ fn a_drained_unit_is_taken_back_and_an_empty_one_that_is_gone_is_removed() {
     host.until("it can be removed", |_| {
         host.system.run(["node", "remove", &unit]).code == 0
     });
+
+    // The process of the removed unit is no longer expected, so four remain.
+    host.system.write("table", "127.0.0.1 /a\n");
+    host.until("its process needs no rack", |_| {
+        let planned = host.system.json("rack set --file table --dry-run");
+        planned["changes"].as_array().map(Vec::len) == Some(4)
+    });
+    host.system.ok(["security", "on"]);
 }
 
 #[test]
