@@ -153,6 +153,14 @@ impl Lanes {
         awaited.filter_map(|lane| lane.waits_for_cut(cut_seq)).min()
     }
 
+    /// Returns the stripes with a lane that lacks cut records, and is sealed or lacked them at Base. The unit may report
+    /// such cuts as stamped: the records may be lost everywhere, or the cuts forgotten (LOG-U6).
+    pub(super) fn short_stripes(&self) -> BTreeSet<u64> {
+        let waiting = self.waiting.iter().filter_map(|id| self.lanes.get(id));
+        let short = waiting.filter(|it| it.is_sealed() || it.given_until() < it.missing_until());
+        short.filter_map(|lane| lane.stripe).collect()
+    }
+
     /// LOG-U7: marks a frame as damaged, because the data on the disk differs from what was written. Marks nothing if
     /// another frame, or a new copy at another position, has replaced it since. Returns the stripe of the lane.
     pub(super) fn forget_held(&mut self, id: u64, held: &Held, position: u64) -> Option<u64> {
@@ -311,6 +319,15 @@ mod tests {
         assert_eq!(torn, Some(5));
         assert_eq!(lanes.take_disagreed(), BTreeSet::from([1]));
         assert_eq!(lanes.waits_for_cut(0, |_| false), Some(7));
+    }
+
+    #[test]
+    fn a_lane_that_lags_is_short_once_it_is_sealed() {
+        let (mut lanes, _) = lanes();
+        lanes.check(1, |lane| lane.cut(0, 2, 99, 7));
+        assert!(lanes.short_stripes().is_empty());
+        lanes.seal(1, 2);
+        assert_eq!(lanes.short_stripes(), BTreeSet::from([5]));
     }
 
     #[test]

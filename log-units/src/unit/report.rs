@@ -13,6 +13,7 @@ pub(super) struct Reported {
     conversation: u64,
     stamped_through: u64,
     full: bool,
+    short_stripes: Vec<u64>,
 }
 
 impl Unit {
@@ -31,6 +32,7 @@ impl Unit {
             conversation,
             stamped_through: self.stamped_through(),
             full: self.is_closed(),
+            short_stripes: self.short_stripes(),
         };
         v1::UnitHello {
             unit_id: self.unit_id,
@@ -42,6 +44,7 @@ impl Unit {
             stamped_through: self.reported.stamped_through,
             full: self.reported.full,
             whole_stripes: self.complete_stripes.all(),
+            short_stripes: self.reported.short_stripes.clone(),
         }
     }
 
@@ -53,14 +56,16 @@ impl Unit {
         let (ends, stamped_through) = (self.lanes.take_ends(), self.stamped_through());
         let (whole_lanes, whole_stripes) = (self.lanes.take_whole(), self.take_whole_stripes());
         let torn_stripes = self.complete_stripes.take_torn();
-        let full = self.is_closed();
+        let (full, short_stripes) = (self.is_closed(), self.short_stripes());
         let news = !ends.is_empty()
             || !torn_stripes.is_empty()
             || !whole_stripes.is_empty()
             || !whole_lanes.is_empty()
             || stamped_through != self.reported.stamped_through
+            || short_stripes != self.reported.short_stripes
             || full != self.reported.full;
         (self.reported.stamped_through, self.reported.full) = (stamped_through, full);
+        self.reported.short_stripes.clone_from(&short_stripes);
         news.then_some(v1::Durable {
             ends,
             stamped_through,
@@ -68,6 +73,7 @@ impl Unit {
             whole_lanes,
             whole_stripes,
             torn_stripes,
+            short_stripes,
             traces: Vec::new(),
         })
     }
@@ -80,6 +86,12 @@ impl Unit {
         let lost = |lane: &Lane| self.is_beyond_repair(lane);
         let waits = self.lanes.waits_for_cut(self.cuts.held_from, lost);
         waits.map_or(stamped, |seq| stamped.min(seq - 1))
+    }
+
+    /// Leaves out the stripes that this unit only copies, because stamps prove nothing about them.
+    fn short_stripes(&self) -> Vec<u64> {
+        let short = self.lanes.short_stripes().into_iter();
+        short.filter(|id| self.stripes.has(*id)).collect()
     }
 
     /// Returns whether reported records are not cut yet, although they can be.

@@ -101,7 +101,7 @@ impl Census<'_> {
         if !stripe.closed {
             let stamped = holdings.stamped_through(unit);
             return stamped.is_some_and(|seq| seq >= must_have_stamped)
-                && !holdings.lacks_sealed_end(self.sight.order, unit, id);
+                && !holdings.is_short(self.sight.order, unit, id);
         }
         let is_noted = || stripe.locations.contains(&unit) && !self.lacks_some(unit, id, stripe);
         holdings.holds_all(unit, id) || evidence == Evidence::Reported && is_noted()

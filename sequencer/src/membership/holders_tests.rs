@@ -159,3 +159,21 @@ fn a_unit_without_the_end_of_a_sealed_lane_is_no_holder() {
     }
     assert_eq!(holders(&cluster, 0).all, [1, 2]);
 }
+
+/// LOG-U6: a unit reports no end of a lane if it has trimmed the lane, and also if it has no frame of it.
+#[test]
+fn a_unit_is_no_holder_while_it_reports_the_stripe_as_short() {
+    let mut cluster = written();
+    cluster.apply(Kind::SealLane(SealLane { lane: 1 }));
+    let hello = v1::UnitHello {
+        unit_id: 3,
+        stamped_through: 4,
+        short_stripes: vec![1],
+        ..v1::UnitHello::default()
+    };
+    cluster.holdings.hello(&cluster.order, &hello, 3, 0);
+    stamps(&mut cluster, 1, 4);
+    assert_eq!(holders(&cluster, 0).all, [1]);
+    stamps(&mut cluster, 3, 4);
+    assert_eq!(holders(&cluster, 0).all, [1, 3]);
+}

@@ -39,6 +39,8 @@ struct Holding {
     /// Closed stripes that the unit has reported as complete, and those in which it has found damage.
     whole: BTreeSet<u64>,
     torn: BTreeSet<u64>,
+    /// Stripes of which the unit lacks records, although it may have stamped their cuts (LOG-U6).
+    short: Vec<u64>,
 }
 
 #[derive(Debug, Default)]
@@ -158,6 +160,7 @@ impl Holdings {
             lossy: lossy(&hello.bad_ranges),
             whole: hello.whole_stripes.iter().copied().collect(),
             torn: damaged(order, &hello.bad_ranges),
+            short: hello.short_stripes.clone(),
         };
         self.changed_lanes
             .extend(holding.add_all(order, &hello.ends, now_us));
@@ -181,6 +184,7 @@ impl Holdings {
             return false;
         };
         holding.full = durable.full;
+        holding.short.clone_from(&durable.short_stripes);
         for lane in &durable.whole_lanes {
             holding.lossy.remove(lane);
         }
@@ -254,17 +258,17 @@ impl Holdings {
         })
     }
 
-    /// Returns whether the unit lacks the end of a sealed lane of the stripe. Its stamps may not show this (LOG-U6).
-    pub(crate) fn lacks_sealed_end(&self, order: &Order, unit: u64, stripe: u64) -> bool {
+    /// Returns whether the unit has reported that it lacks records of the stripe. Its stamps may not show this (LOG-U6).
+    pub(crate) fn is_short(&self, order: &Order, unit: u64, stripe: u64) -> bool {
+        // Older builds name no stripes, so the ends that they report of sealed lanes count too.
+        let ends_early = |(id, held): (&u64, &Held)| {
+            order.lanes.get(id).is_some_and(|lane| {
+                let is_kept = lane.sealed && lane.end_lsn > order.history.trim_lsn;
+                is_kept && lane.stripe == stripe && held.durable_idx < lane.length
+            })
+        };
         let known = self.units.get(&unit);
-        let is_reported = |id: &u64| known.is_some_and(|it| it.lanes.contains_key(id));
-        let is_damaged = |id: &u64| self.units.values().any(|it| it.lossy.contains_key(id));
-        order.lanes.iter().any(|(id, lane)| {
-            let is_kept = lane.sealed && lane.end_lsn > order.history.trim_lsn;
-            let is_short = is_kept && lane.stripe == stripe && self.lacks(unit, *id, lane.length);
-            // A unit does not report a lane whose records are all trimmed, although the order may still list it.
-            is_short && (is_reported(id) || is_damaged(id))
-        })
+        known.is_some_and(|it| it.short.contains(&stripe) || it.lanes.iter().any(ends_early))
     }
 
     /// Returns the newest cut that the unit has stamped (LOG-U6), from its last report.

@@ -1,5 +1,5 @@
 //! Tracks the newest cut of each open stripe. A unit that has stamped it holds everything that was cut of the stripe,
-//! except for lanes that are beyond repair (LOG-U6).
+//! unless it reports the stripe as short (LOG-U6).
 use crate::membership::holdings::first_held;
 use crate::order::Order;
 use dfs_wire::v1;

@@ -284,3 +284,15 @@ fn only_the_last_restore_and_the_renewals_after_it_count() {
     assert!(!is_accepted(&[renewal(11, "source"), renewal(5, "")]));
     assert!(!is_accepted(&[renewal(5, "source")]));
 }
+
+/// LOG-U6: the unit has no frame of the lane, and the sequencer has forgotten its cuts.
+#[test]
+fn a_stripe_is_reported_as_short_while_its_records_are_missing() {
+    let mut unit = unit();
+    unit.base(&with_gap(&[7, 8], 10, 1)).unwrap();
+    assert_eq!(unit.durable(0).unwrap().short_stripes, [2]);
+    let hello = unit.hello(1, bytes::Bytes::new(), v1::Owner::default());
+    assert_eq!(hello.short_stripes, [2]);
+    unit.trim(11);
+    assert!(unit.durable(1).unwrap().short_stripes.is_empty());
+}
