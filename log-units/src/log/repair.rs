@@ -93,7 +93,7 @@ impl Repair {
             lacking.extend(self.find_peers(memory).await);
         }
         if peers.iter().all(|peer| lacking.contains(&peer.unit_id)) {
-            self.ledger.state.lock().note_lost_everywhere(want.lane);
+            self.ledger.state.lock().note_lost_everywhere(want);
             self.ledger.now_tellable();
         }
         memory.tried(want.place(), self.env.now());

@@ -155,8 +155,8 @@ pub(crate) struct Lane {
     sealed: Option<u64>,
     /// Damage was found at the start. Nothing after it counts until it is repaired (LOG-D1).
     lossy: bool,
-    /// The lane is sealed, and all other units have answered that they lack a missing part too (LOG-U6).
-    pub(super) is_lost_everywhere: bool,
+    /// The start of a missing part of the sealed lane that no other unit could send (LOG-U6).
+    pub(super) lost_idx: Option<u64>,
     /// This unit has received all cuts that the sequencer still holds.
     based: bool,
     /// The length that was cut, if this unit did not have all of it when Base came.
@@ -180,7 +180,7 @@ impl Lane {
             points: VecDeque::new(),
             sealed: None,
             lossy: false,
-            is_lost_everywhere: false,
+            lost_idx: None,
             based: false,
             missing_until: 0,
             reported_idx: 0,

@@ -140,9 +140,9 @@ impl Lanes {
     }
 
     /// Notes that all other units lack a missing part of this lane too. For an open lane, the appender may still have it.
-    pub(super) fn note_lost_everywhere(&mut self, id: u64) {
+    pub(super) fn note_lost_everywhere(&mut self, id: u64, idx: u64) {
         if let Some(lane) = self.lanes.get_mut(&id) {
-            lane.is_lost_everywhere = lane.is_sealed();
+            lane.lost_idx = lane.is_sealed().then_some(idx);
         }
     }
 
@@ -328,6 +328,19 @@ mod tests {
         assert!(lanes.short_stripes().is_empty());
         lanes.seal(1, 2);
         assert_eq!(lanes.short_stripes(), BTreeSet::from([5]));
+    }
+
+    #[test]
+    fn the_rest_of_a_lane_is_awaited_again_once_its_lost_record_is_back() {
+        let (_, frame) = lanes();
+        let mut lanes = Lanes::default();
+        lanes.name(1, 5, 42);
+        lanes.check(1, |lane| lane.cut(0, 2, 99, 7));
+        lanes.seal(1, 2);
+        lanes.note_lost_everywhere(1, 0);
+        assert_eq!(lanes.waits_for_cut(0, Lane::is_lost_everywhere), None);
+        assert_eq!(lanes.stage(&frame), Some(Staged::Taken));
+        assert_eq!(lanes.waits_for_cut(0, Lane::is_lost_everywhere), Some(7));
     }
 
     #[test]

@@ -11,7 +11,7 @@ use dfs_wire::lsns::joined;
 use dfs_wire::v1;
 
 use crate::unit::Unit;
-use crate::unit::lane::Lane;
+use crate::unit::lane::{Lane, Want};
 
 /// The number of LSN ranges in one answer. The last range covers all remaining missing LSNs, and may include LSNs
 /// that are not missing.
@@ -36,13 +36,13 @@ impl Unit {
 
     /// Returns whether nobody can complete the lane. While this unit is outdated, its newer directory may return.
     pub(super) fn is_beyond_repair(&self, lane: &Lane) -> bool {
-        let has_no_source = lane.is_lost_everywhere || (lane.is_sealed() && self.is_alone(lane));
+        let has_no_source = lane.is_lost_everywhere() || (lane.is_sealed() && self.is_alone(lane));
         has_no_source && lane.is_behind() && !self.is_held_back()
     }
 
     /// Notes that all other units of the lane lack a part that is missing here.
-    pub(crate) fn note_lost_everywhere(&mut self, lane: u64) {
-        self.lanes.note_lost_everywhere(lane);
+    pub(crate) fn note_lost_everywhere(&mut self, want: &Want) {
+        self.lanes.note_lost_everywhere(want.lane, want.first_idx);
     }
 
     /// Returns whether the end of a lane is lost, and no person has accepted this.

@@ -117,6 +117,11 @@ impl Lane {
         self.is_sealed() && self.staged_idx() < self.cut_idx && idx >= self.agreed_idx
     }
 
+    /// Returns whether a record that no other unit could send is still missing: it was neither repaired nor trimmed.
+    pub(crate) fn is_lost_everywhere(&self) -> bool {
+        self.lost_idx.is_some_and(|idx| self.lacks_before(idx + 1))
+    }
+
     /// Returns the ranges of cut records that are missing or damaged.
     pub(crate) fn lacks(&self) -> Vec<Range<u64>> {
         let tail = self.staged_idx()..self.cut_idx;
