@@ -6,7 +6,7 @@
 //! | `log/state.rs` | the state in Raft (§2), the leader's memory, units, a reader |
 //! | `log/appender.rs` | A1–A4, and an owner that was cloned |
 //! | `log/unit.rs` | U1, U2, U4, U6, Hello and Durable |
-//! | `log/sequencer.rs` | D1–D4, `apply(Cut)`, MoveLane, elections |
+//! | `log/sequencer.rs` | D1–D4, the seal of D8, `apply(Cut)`, MoveLane, elections |
 //! | `log/reader.rs` | R1 |
 //! | `log/fault.rs` | faults (§6) |
 //! | `log/property.rs` | the invariants (§5) |
@@ -48,12 +48,14 @@ pub enum Action {
     Hear { unit: usize },
     Fetch { unit: usize, from: usize },
     SetAside { unit: usize },
+    GiveUp { unit: usize, lane: usize },
     Read { unit: usize },
     Propose,
     Commit,
     CommitLate { index: usize },
     DropLate { index: usize },
     MoveLane { lane: usize },
+    Seal { lane: usize },
     Resend { lane: usize, from: u8 },
     ResendEarly { lane: usize },
     CloneOwner { lane: usize },
@@ -102,12 +104,14 @@ impl LogModel {
             Action::Hear { unit } => self.hear(state, unit),
             Action::Fetch { unit, from } => self.fetch(state, unit, from),
             Action::SetAside { unit } => self.set_aside(state, unit),
+            Action::GiveUp { unit, lane } => self.give_up(state, unit, lane),
             Action::Read { unit } => self.read(state, unit),
             Action::Propose => self.propose(state),
             Action::Commit => self.commit_own(state),
             Action::CommitLate { index } => self.commit_late(state, index),
             Action::DropLate { index } => self.drop_late(state, index),
             Action::MoveLane { lane } => self.move_lane(state, lane),
+            Action::Seal { lane } => self.seal(state, lane),
             Action::Resend { lane, from } => self.resend(state, lane, from),
             Action::ResendEarly { lane } => self.resend_early(state, lane),
             Action::CloneOwner { lane } => self.clone_owner(state, lane),
@@ -176,6 +180,10 @@ impl Model for LogModel {
         for lane in lanes.iter().copied() {
             actions.extend([Action::MoveLane { lane }, Action::ResendEarly { lane }]);
             actions.push(Action::CloneOwner { lane });
+            if self.scenario.budget.seals > 0 {
+                actions.push(Action::Seal { lane });
+                actions.extend((0..UNITS).map(|unit| Action::GiveUp { unit, lane }));
+            }
             let lengths = 0..=state.lanes[lane].cut.len();
             actions.extend(lengths.map(|from| Action::Resend { lane, from }));
         }

@@ -107,4 +107,5 @@ fn lose_power(unit: &mut Unit) {
     debug_assert!(unit.synced == unit.held.map(Content::len));
     unit.heard = unit.stamped;
     unit.page_cache_shown = false;
+    unit.lost = [0; LANES];
 }

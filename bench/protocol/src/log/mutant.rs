@@ -36,6 +36,8 @@ pub enum Mutant {
     ForgetBeforeSync,
     /// A unit counts as stamped although it lacks the frames (LOG-U6).
     StampsWithoutFrames,
+    /// A unit takes a record for lost everywhere although one peer has not answered (LOG-U6).
+    GiveUpEarly,
     /// A cut is forgotten once W units of *one* of its stripes have stamped it (LOG-U6).
     ForgetByOneStripe,
     /// `length := n` is also applied if n is below the length (LOG.md §2).

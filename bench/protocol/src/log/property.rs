@@ -31,6 +31,7 @@ pub(crate) fn all() -> Vec<Property<LogModel>> {
             order_on_w,
         ),
         Property::always("what is cut can be read from one unit", readable),
+        Property::sometimes("W units stamp a lost record", lost_record_is_stamped),
         Property::sometimes("everything is committed", |model, state| {
             model.is_finished(state)
         }),
@@ -148,11 +149,23 @@ fn order_on_w(model: &LogModel, state: &State) -> bool {
 }
 
 /// A reader without any cuts finds each frame together with its place, and no committed record is lost (LOG-U6).
+/// This is promised only for fewer than W faults.
 fn readable(model: &LogModel, state: &State) -> bool {
+    if usize::from(model.scenario.budget.faults - state.budget.faults) >= QUORUM {
+        return true;
+    }
     committed(state).all(|(lane, idx, cut)| {
         let mut units = state.units_of(&model.scenario, lane);
         units.any(|unit| {
             keeps(state, unit, lane, idx) && (cut > state.forgotten || unit.stamped >= cut)
         })
     })
+}
+
+/// A cut can be forgotten although its record is lost everywhere (LOG-U6). Only a scenario with a seal gets there.
+fn lost_record_is_stamped(model: &LogModel, state: &State) -> bool {
+    let stamps = |unit: &usize| {
+        state.units[*unit].has_given_up(0) && model.stamped_through(state, *unit) > 0
+    };
+    model.scenario.budget.seals == 0 || (0..UNITS).filter(stamps).count() >= QUORUM
 }

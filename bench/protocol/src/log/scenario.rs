@@ -35,10 +35,12 @@ pub struct Budget {
     pub power: u8,
     /// The machine of one unit loses power.
     pub crashes: u8,
-    /// A disk is lost, or its last synced frame is damaged. At most W − 1, which is what the log tolerates.
+    /// A disk is lost, or its last synced frame is damaged. The log tolerates W − 1 of these.
     pub faults: u8,
     /// Calls of MoveLane.
     pub moves: u8,
+    /// The leader seals a lane.
+    pub seals: u8,
     /// A second process with the same incarnation, made by cloning a machine. No rule covers this, so the chains must
     /// limit the damage.
     pub clones: u8,
@@ -63,6 +65,7 @@ impl Scenario {
                 Self::moves(&[0], 1, 1),
                 Self::two_stripes(&[0], power(0, 0)),
                 Self::clone(&[0, 1], 0),
+                Self::loss(),
             ],
             Size::Large => vec![
                 Self::failover(&[0, 1], 2, 1),
@@ -93,6 +96,7 @@ impl Scenario {
             Mutant::OwnerReused | Mutant::ChainNotCompared | Mutant::ChainNotServed => {
                 Self::clone(&[0, 1], 0)
             }
+            Mutant::GiveUpEarly => Self::loss(),
             Mutant::ForgetByOneStripe => {
                 let power = 1;
                 Self::two_stripes(
@@ -151,6 +155,16 @@ impl Scenario {
             late_reports: true,
             ..scenario
         }
+    }
+
+    /// W disks are lost or damaged, so a record of a sealed lane may be on no unit.
+    pub fn loss() -> Self {
+        let budget = Budget {
+            faults: 2,
+            seals: 1,
+            ..Budget::default()
+        };
+        Self::one_lane("loss", &[0], budget)
     }
 
     /// A lane moves to another stripe on the same units.

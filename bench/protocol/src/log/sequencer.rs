@@ -165,6 +165,18 @@ impl LogModel {
         }
     }
 
+    /// The leader seals a lane, with or without a reason (LOG-D5, LOG-D8). All its records are cut: `move_lane` covers
+    /// earlier seals, which would make this search ten times as large.
+    pub(crate) fn seal(&self, state: &mut State, lane: usize) -> bool {
+        let of = &mut state.lanes[lane];
+        if state.budget.seals == 0 || of.phase != Phase::Open || of.cut != of.content {
+            return false;
+        }
+        of.phase = Phase::Sealed;
+        state.budget.seals -= 1;
+        true
+    }
+
     /// Seals the lane and opens its successor in one entry (LOG-A4, LOG-I6). The successor is on the next stripe.
     pub(crate) fn move_lane(&self, state: &mut State, lane: usize) -> bool {
         let Some(left) = state.budget.moves.checked_sub(1) else {

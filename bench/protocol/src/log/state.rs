@@ -79,6 +79,8 @@ pub struct Unit {
     pub lossy: [u8; LANES],
     /// True if the leader has received that Hello.
     pub loss_reported: bool,
+    /// For each lane: the idx after a record that no peer could send, or 0 (LOG-U6). It is only in memory.
+    pub lost: [u8; LANES],
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -188,6 +190,11 @@ impl Unit {
     /// Returns the part of a lane that survives a power loss.
     pub fn durable(&self, lane: usize) -> Content {
         self.held[lane].prefix(self.synced[lane])
+    }
+
+    /// Returns true while the unit lacks a record of the lane that no peer could send.
+    pub fn has_given_up(&self, lane: usize) -> bool {
+        self.held[lane].len() < self.lost[lane]
     }
 
     pub fn is_lossy(&self) -> bool {

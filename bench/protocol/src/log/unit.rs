@@ -4,7 +4,7 @@ use crate::log::LogModel;
 use crate::log::content::Content;
 use crate::log::mutant::Mutant;
 use crate::log::scenario::LANES;
-use crate::log::state::{Phase, Report, State};
+use crate::log::state::{Disk, Phase, Report, State, Unit};
 
 impl LogModel {
     /// Stages the next frame of a lane (LOG-U1). A unit refuses a gap, and a frame whose chain does not continue its
@@ -80,8 +80,9 @@ impl LogModel {
         }
     }
 
-    /// Returns the last cut for which the unit has both the order and the frames on disk (LOG-U6).
-    fn stamped_through(&self, state: &State, unit: usize) -> u8 {
+    /// Returns the last cut for which the unit has both the order and the frames on disk, except for the frames of lanes
+    /// that it has given up (LOG-U6).
+    pub(crate) fn stamped_through(&self, state: &State, unit: usize) -> u8 {
         let from = &state.units[unit];
         let stamps = match self.is(Mutant::ForgetBeforeSync) {
             true => from.heard,
@@ -95,7 +96,7 @@ impl LogModel {
                 .filter(|lane| state.is_on(&self.scenario, unit, *lane))
                 .all(|lane| {
                     let of = state.lanes[lane].cut.prefix(state.length_after(lane, cut));
-                    from.durable(lane).starts_with(of)
+                    from.durable(lane).starts_with(of) || from.has_given_up(lane)
                 })
         };
         (1..=stamps)
@@ -171,6 +172,29 @@ impl LogModel {
             state.units[unit].heard = before.heard.max(stamped);
         }
         state.units[unit] != before
+    }
+
+    /// The unit stops waiting for a record of a sealed lane, because each peer lacks it too or is Dead (LOG-U6).
+    pub(crate) fn give_up(&self, state: &mut State, unit: usize, lane: usize) -> bool {
+        let own = state.units[unit];
+        let idx = own.held[lane].len();
+        let lacks = own.is_up()
+            && state.is_on(&self.scenario, unit, lane)
+            && idx < state.length_after(lane, own.heard);
+        if !lacks || state.lanes[lane].phase != Phase::Sealed || own.has_given_up(lane) {
+            return false;
+        }
+        // A unit with a lost disk does not answer.
+        let may_have = |peer: &&Unit| peer.disk == Disk::Lost || peer.held[lane].len() > idx;
+        let sources = state
+            .units_of(&self.scenario, lane)
+            .filter(may_have)
+            .count();
+        if sources > usize::from(self.is(Mutant::GiveUpEarly)) {
+            return false;
+        }
+        state.units[unit].lost[lane] = idx + 1;
+        true
     }
 
     /// The unit sets aside frames that differ from a cut, so that it can fetch them again (LOG-U4).

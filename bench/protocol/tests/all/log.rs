@@ -44,6 +44,11 @@ fn lost_and_damaged_disks() {
 }
 
 #[test]
+fn a_record_that_no_unit_has() {
+    holds("loss");
+}
+
+#[test]
 fn lanes_that_move() {
     holds("moves");
 }
@@ -66,7 +71,10 @@ fn every_scenario_of_the_small_size_is_searched_above() {
         .collect();
     names.sort_unstable();
     names.dedup();
-    assert_eq!(names, ["clone", "disk", "failover", "moves", "two-stripes"]);
+    assert_eq!(
+        names,
+        ["clone", "disk", "failover", "loss", "moves", "two-stripes"]
+    );
 }
 
 #[test]
@@ -148,6 +156,11 @@ fn stamped_without_frames() {
 }
 
 #[test]
+fn a_record_given_up_before_all_peers_have_answered() {
+    caught(Mutant::GiveUpEarly, "can be read from one unit");
+}
+
+#[test]
 fn a_cut_forgotten_by_one_stripe_of_two() {
     caught(Mutant::ForgetByOneStripe, "the order of what is cut");
 }
@@ -159,5 +172,5 @@ fn max_merge_missing() {
 
 #[test]
 fn every_mutant_is_tested_above() {
-    assert_eq!(Mutant::all().len(), 17, "a new one needs its test");
+    assert_eq!(Mutant::all().len(), 18, "a new one needs its test");
 }
