@@ -14,7 +14,8 @@ impl Order {
 
     /// Returns whether the pins would allow a trim into the held cuts.
     pub(crate) fn trim_waits_for_cuts(&self) -> bool {
-        self.trim_bound() < self.pinned_from()
+        let oldest = self.cuts.front();
+        oldest.is_some_and(|cut| cut.first_lsn < self.pinned_from())
     }
 
     fn pinned_from(&self) -> u64 {

@@ -2,13 +2,14 @@
 //!
 //! openraft has one time-out for both. It would have to suit the slowest disk, even if all disks are fast and only
 //! the leader is gone. So openraft's own timer is off.
-use crate::raft::Group;
 use crate::raft::journal::Journal;
 use crate::raft::standing::Standing;
 use crate::raft::timeouts::{LEASE, STAND_AFTER_MS, Timeouts};
+use crate::raft::{Group, Types};
 use dfs_env::Env;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
+use openraft::metrics::RaftServerMetrics;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -47,16 +48,17 @@ impl Campaign {
         let mut metrics = self.group.server_metrics();
         let mut round = self.round();
         loop {
-            self.switch_ticks();
-            match self.part() {
-                Part::None => {
-                    if metrics.changed().await.is_err() {
-                        return;
-                    }
-                    round = self.round();
-                    continue;
+            let seen = metrics.borrow_watched().clone();
+            // The timer of openraft fires 100 times a second and only sends heartbeats, so a lone member turns it off.
+            let has_others = seen.membership_config.nodes().any(|(id, _)| *id != seen.id);
+            self.group.runtime_config().tick(has_others);
+            let part = part(&seen);
+            if part == Part::None {
+                if metrics.changed().await.is_err() {
+                    return;
                 }
-                Part::Voter | Part::OnlyVoter => {}
+                round = self.round();
+                continue;
             }
             let due = self.due(&mut round);
             if self.env.now() < due {
@@ -67,38 +69,11 @@ impl Campaign {
                 continue;
             }
             // Begins with a pre-vote, so that no term is used up in vain.
-            let asks_first = self.part() == Part::Voter;
+            let asks_first = part == Part::Voter;
             if self.group.trigger().elect(asks_first).await.is_err() {
                 return;
             }
             (round.from, round.more) = (self.env.now(), self.by_chance());
-        }
-    }
-
-    /// Turns the timer of openraft off while the group has no other member. It fires 100 times a second, and only sends
-    /// heartbeats.
-    fn switch_ticks(&self) {
-        let metrics = self.group.server_metrics();
-        let membership = metrics.borrow_watched().membership_config.clone();
-        let voter = self.standing.voter();
-        let has_others = membership.nodes().any(|(id, _)| *id != voter);
-        self.group.runtime_config().tick(has_others);
-    }
-
-    fn part(&self) -> Part {
-        let metrics = self.group.server_metrics();
-        let (state, membership) = {
-            let seen = metrics.borrow_watched();
-            (seen.state, seen.membership_config.clone())
-        };
-        let voter = self.standing.voter();
-        let mut voters = membership.voter_ids();
-        if state == ServerState::Leader || !voters.any(|id| id == voter) {
-            return Part::None;
-        }
-        match membership.voter_ids().count() {
-            1 => Part::OnlyVoter,
-            _ => Part::Voter,
         }
     }
 
@@ -134,5 +109,16 @@ impl Campaign {
         let voted = voted.map(|at| at + time);
         let quiet = led.max(voted).map_or(round.from, |at| at.max(round.from));
         quiet + round.more
+    }
+}
+
+fn part(seen: &RaftServerMetrics<Types>) -> Part {
+    let membership = &seen.membership_config;
+    if seen.state == ServerState::Leader || !membership.voter_ids().any(|id| id == seen.id) {
+        return Part::None;
+    }
+    match membership.voter_ids().count() {
+        1 => Part::OnlyVoter,
+        _ => Part::Voter,
     }
 }
