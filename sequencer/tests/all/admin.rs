@@ -138,6 +138,28 @@ fn a_group_of_one_grows_to_three_and_survives_its_first_voter() {
     }
 }
 
+/// A lone member stops the timer of Raft. In an idle group, only heartbeats keep a learner live, and they need the timer.
+#[test]
+fn heartbeats_begin_when_a_group_of_one_grows_and_after_its_restart() {
+    SimWorld::run(1, |world| async move {
+        let (env, mesh) = (world.node("judge"), Mesh::empty(&world));
+        let live_after_a_pause = async || {
+            mesh.leader_of(&env, &[1]).await;
+            env.sleep(Duration::from_secs(2)).await;
+            let status = group(&mesh, 1).await;
+            status.group.iter().filter(|member| member.live).count()
+        };
+        mesh.start_alone().await;
+        assert_eq!(live_after_a_pause().await, 1);
+        let (id, _) = mesh.start_joiner(1, "two").await;
+        ask(&mesh, 1, add(id)).await.expect("it has a seat");
+        assert_eq!(live_after_a_pause().await, 2, "the group has grown");
+        mesh.power_loss(1);
+        mesh.start_alone().await;
+        assert_eq!(live_after_a_pause().await, 2, "after the restart");
+    });
+}
+
 /// SEQUENCER-Q7: after the restart, neither voter has applied anything, and the founder's configuration lists no other voter.
 /// Each knows the directory of the other from its own journal.
 #[test]
