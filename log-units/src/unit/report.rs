@@ -13,6 +13,7 @@ pub(super) struct Reported {
     conversation: u64,
     stamped_through: u64,
     full: bool,
+    only_full: bool,
     short_stripes: Vec<u64>,
 }
 
@@ -32,6 +33,7 @@ impl Unit {
             conversation,
             stamped_through: self.stamped_through(),
             full: self.is_closed(),
+            only_full: false,
             short_stripes: self.short_stripes(),
         };
         v1::UnitHello {
@@ -57,19 +59,23 @@ impl Unit {
         let (whole_lanes, whole_stripes) = (self.lanes.take_whole(), self.take_whole_stripes());
         let torn_stripes = self.complete_stripes.take_torn();
         let (full, short_stripes) = (self.is_closed(), self.short_stripes());
+        let only_full = self.is_full() && self.is_based() && !self.is_held_back();
         let news = !ends.is_empty()
             || !torn_stripes.is_empty()
             || !whole_stripes.is_empty()
             || !whole_lanes.is_empty()
             || stamped_through != self.reported.stamped_through
             || short_stripes != self.reported.short_stripes
+            || only_full != self.reported.only_full
             || full != self.reported.full;
         (self.reported.stamped_through, self.reported.full) = (stamped_through, full);
         self.reported.short_stripes.clone_from(&short_stripes);
+        self.reported.only_full = only_full;
         news.then_some(v1::Durable {
             ends,
             stamped_through,
             full,
+            only_full,
             whole_lanes,
             whole_stripes,
             torn_stripes,

@@ -31,6 +31,7 @@ struct Holding {
     since_us: u64,
     open: bool,
     full: bool,
+    only_full: bool,
     stamped_through: u64,
     lanes: BTreeMap<u64, Held>,
     /// For each damaged lane, the idx where the damage begins. Nothing after it counts until the unit has repaired
@@ -155,6 +156,7 @@ impl Holdings {
             since_us: now_us,
             open: true,
             full: hello.full,
+            only_full: false,
             stamped_through: hello.stamped_through,
             lanes: BTreeMap::new(),
             lossy: lossy(&hello.bad_ranges),
@@ -184,6 +186,7 @@ impl Holdings {
             return false;
         };
         holding.full = durable.full;
+        holding.only_full = durable.only_full;
         holding.short.clone_from(&durable.short_stripes);
         for lane in &durable.whole_lanes {
             holding.lossy.remove(lane);
@@ -288,6 +291,11 @@ impl Holdings {
 
     pub(crate) fn is_full(&self, unit: u64) -> bool {
         self.units.get(&unit).is_some_and(|known| known.full)
+    }
+
+    /// Returns whether the unit has reported that it is full, but not outdated (LOG-U10).
+    pub(crate) fn is_only_full(&self, unit: u64) -> bool {
+        self.units.get(&unit).is_some_and(|known| known.only_full)
     }
 
     /// Forgets the ends below a cut that was applied.

@@ -137,13 +137,16 @@ impl Watches {
     }
 }
 
-/// LOG-D8: returns whether so many units lack a part of the lane that the others are no write quorum. Full units do
-/// not count: an outdated one reports itself as full, and its newer directory may still return (LOG-U10).
+/// LOG-D8: returns whether so many units lack a part of the lane that the others are no write quorum. A full unit
+/// counts only if it is known not to be outdated, because a newer directory may still return (LOG-U10).
 fn is_blocked(sight: &Sight<'_>, id: u64, lane: &Lane) -> bool {
     let Some(stripe) = sight.order.stripes.get(&lane.stripe) else {
         return false;
     };
-    let lacks = |unit: u64| sight.holdings.lacks(unit, id, lane.length) && sight.is_usable(unit);
+    let counts = |unit: u64| {
+        sight.is_live(unit) && (!sight.is_full(unit) || sight.holdings.is_only_full(unit))
+    };
+    let lacks = |unit: u64| sight.holdings.lacks(unit, id, lane.length) && counts(unit);
     let quorum = stripe.write_quorum as usize;
     // Units that are away are not awaited if the others can take a new lane.
     let live = stripe.units.iter().filter(|unit| sight.is_live(**unit));

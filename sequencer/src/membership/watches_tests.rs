@@ -204,3 +204,25 @@ fn damage_on_one_unit_blocks_a_lane_while_another_is_away() {
     let verdicts = look(&mut watches, &cluster, SETTLED_US + BLOCKED_US);
     assert_eq!(verdicts, [Kind::SealLane(SealLane { lane: 1 })]);
 }
+
+/// LOG-D8: the records that free space need a lane, too.
+#[test]
+fn damage_on_full_units_blocks_a_lane_unless_they_may_be_outdated() {
+    for only_full in [false, true] {
+        let (mut cluster, mut watches) = six();
+        let full = v1::Durable {
+            full: true,
+            only_full,
+            ..v1::Durable::default()
+        };
+        for unit in [1, 2] {
+            restart(&mut cluster, unit, 0, true);
+            let order = &cluster.order;
+            assert!(cluster.holdings.durable(order, unit, unit, &full, 0));
+        }
+        look(&mut watches, &cluster, SETTLED_US);
+        let verdicts = look(&mut watches, &cluster, SETTLED_US + BLOCKED_US);
+        let seal = Kind::SealLane(SealLane { lane: 1 });
+        assert_eq!(verdicts.contains(&seal), only_full);
+    }
+}

@@ -296,3 +296,15 @@ fn a_stripe_is_reported_as_short_while_its_records_are_missing() {
     unit.trim(11);
     assert!(unit.durable(1).unwrap().short_stripes.is_empty());
 }
+
+/// LOG-D8: the leader seals no lane for a unit whose newer directory may return.
+#[test]
+fn a_full_unit_reports_when_it_is_known_not_to_be_outdated() {
+    let mut unit = unit();
+    unit.set_full(true);
+    assert!(!unit.durable(0).unwrap().only_full, "before Base");
+    unit.base(&with_gap(&[7], 10, 1)).unwrap();
+    assert!(!unit.durable(0).unwrap().only_full, "it is outdated");
+    unit.accept_losses(unit.lost_ends());
+    assert!(unit.durable(0).unwrap().only_full);
+}
