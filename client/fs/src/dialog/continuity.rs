@@ -22,6 +22,18 @@ struct Record {
     lsn: u64,
 }
 
+impl Record {
+    /// Returns whether a promotion or a mirror explains that the record is missing. Then no session is shared (FOLD-T2).
+    fn is_replaced_in(self, history: &v1::HistoryAnswer) -> bool {
+        let covers = |it: &v1::Renewal| {
+            // A promoted mirror has the records of its source at all earlier LSNs.
+            let replaces_all = !it.former_cluster_id.is_empty();
+            (replaces_all || it.from_lsn <= self.lsn) && self.log_time_us < it.log_time_us
+        };
+        history.mirror.is_some() || history.renewals.iter().any(covers)
+    }
+}
+
 #[derive(Default)]
 pub(crate) struct Continuity {
     /// The newest record in the answers of checked streams.
@@ -85,12 +97,14 @@ impl Dialog {
                 // The log ends before this LSN.
                 Code::Invalid => true,
                 Code::Trimmed => continuity.is_broken(),
+                // A mirror that lacks the state still refuses changes at once.
+                Code::NotYet if self.history().await.mirror.is_some() => return Ok(()),
                 code if asks_again(code) || continuity.is_broken() => return Err(refusal),
                 // The node denies the caller or cannot read the log. Its answer to `op` may name the primary.
                 _ => return Ok(()),
             },
         };
-        if is_missing && !self.was_renewed(seen).await.unwrap_or(false) {
+        if is_missing && !seen.is_replaced_in(&self.history().await) {
             return Err(self.note_missing(seen));
         }
         continuity.is_broken.store(false, Ordering::Relaxed);
@@ -98,13 +112,11 @@ impl Dialog {
         Ok(())
     }
 
-    /// Returns whether a promotion has changed or lost the record. Then no id is assigned again (FOLD-T2).
-    async fn was_renewed(&self, seen: Record) -> Result<bool, Refusal> {
-        let status = self.connector.sequencer().await?.status().await?;
-        let renewals = status.history.unwrap_or_default().renewals;
-        let covers =
-            |it: &v1::Renewal| it.from_lsn <= seen.lsn && seen.log_time_us < it.log_time_us;
-        Ok(renewals.iter().any(covers))
+    /// Returns an empty history if the sequencer does not answer.
+    async fn history(&self) -> v1::HistoryAnswer {
+        let asking = async { self.connector.sequencer().await?.status().await };
+        let status: Result<v1::SequencerStatusAnswer, Refusal> = asking.await;
+        status.ok().and_then(|it| it.history).unwrap_or_default()
     }
 
     fn note_missing(&self, seen: Record) -> Refusal {

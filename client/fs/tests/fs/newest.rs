@@ -93,3 +93,27 @@ async fn a_log_with_other_records_is_not_used_unless_it_was_promoted() {
         fs.mkdir(&new, None, false).await.unwrap();
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn requests_reach_a_cluster_that_has_become_a_mirror() {
+    for stage in ["copying", "following", "promoted"] {
+        let cluster = Cluster::new();
+        let fs = after_some_changes(&cluster, Duration::from_secs(10)).await;
+        cluster.state.lock().later_us = 1000;
+        cluster.state.lock().namespace.lsn -= u64::from(stage == "copying");
+        if stage == "promoted" {
+            cluster.state.lock().history.renewals.push(v1::Renewal {
+                from_lsn: 100,
+                log_time_us: 1100,
+                former_cluster_id: "source".into(),
+                ..v1::Renewal::default()
+            });
+        } else {
+            cluster.state.lock().history.mirror = Some(Default::default());
+        }
+        cluster.fates(&[Fate::Break, Fate::Refuse(Code::State)]);
+        let new = Address::new("/new").unwrap();
+        fs.mkdir(&new, None, false).await.unwrap_err();
+        assert!(cluster.state.lock().fates.is_empty(), "{stage}");
+    }
+}

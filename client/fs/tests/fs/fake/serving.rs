@@ -218,11 +218,11 @@ impl Serving {
             Op::Stat(stat) => Body::Entry(Box::new(state.namespace.stat(stat)?)),
             Op::List(list) => Body::Listing(Box::new(state.namespace.list(&list)?)),
             Op::Resolve(_) if lsn > state.namespace.lsn => {
-                return Err(Refusal::new(
-                    Code::Invalid,
-                    "a moment",
-                    "it is in the future",
-                ));
+                let code = match state.history.mirror {
+                    Some(_) => Code::NotYet,
+                    None => Code::Invalid,
+                };
+                return Err(Refusal::new(code, "a moment", "it is in the future"));
             }
             Op::Resolve(_) if past.is_some() && lsn < state.floor => {
                 let why = "history goes back less far";
