@@ -142,7 +142,7 @@ impl Dialog {
         self.grants.hear(&mut answer, holding);
         self.newest.see(answer.lsn);
         if link.is_checked() {
-            self.continuity.see(&answer);
+            self.continuity.see(answer.lsn, answer.log_time_us);
         }
         Ok(answer)
     }

@@ -95,6 +95,9 @@ impl Fs {
             ..ExtentsConfig::default()
         };
         let dialog = Arc::new(Dialog::new(env.clone(), connector.clone(), config));
+        if let Some(seen) = succession.as_ref().and_then(|it| it.newest_record.as_ref()) {
+            dialog.continuity.see(seen.lsn, seen.log_time_us);
+        }
         let session = Arc::new(Session::after_others(dialog.clone(), succession));
         let placing = Placing::new(dialog.clone(), session.clone());
         let uploads = Uploads::new(env.now());

@@ -10,7 +10,7 @@ use dfs_cli::{Call, Stop, quote};
 use dfs_wire::{Code, Refusal};
 use serde_json::{Value, json};
 
-use crate::keeper::records::Report;
+use crate::keeper::records::{Newest, Report};
 use crate::mount::Mount;
 use crate::rules::table::ROOT;
 use crate::running::Begun;
@@ -39,6 +39,9 @@ async fn report(mount: &Mount, directory: &Path, cause: &RefCell<Option<Stop>>) 
             fields: fields(mount, directory, cause.borrow().as_ref()).to_string(),
         };
         mount.noting.put(0, &report);
+        let seen = mount.fs.newest_record();
+        let (lsn, log_time_us) = (seen.lsn, seen.log_time_us);
+        mount.noting.put(0, &Newest { lsn, log_time_us });
         mount.noting.flush();
         mount.env.sleep(REPORT_EVERY).await;
     }

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use super::link::Link;
 use super::{Dialog, Failed, asks_again, view_of};
+use crate::entry::Seen;
 
 /// Identifies a record. The time is compared first, because a promotion can make the log shorter.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,8 +43,16 @@ pub(crate) struct Continuity {
 }
 
 impl Continuity {
-    pub(super) fn see(&self, answer: &v1::Answer) {
-        let (log_time_us, lsn) = (answer.log_time_us, answer.lsn);
+    pub(crate) fn seen(&self) -> Seen<()> {
+        let Record { log_time_us, lsn } = *self.seen.lock();
+        Seen {
+            value: (),
+            lsn,
+            log_time_us,
+        }
+    }
+
+    pub(crate) fn see(&self, lsn: u64, log_time_us: u64) {
         let mut seen = self.seen.lock();
         *seen = Record { log_time_us, lsn }.max(*seen);
     }

@@ -2,6 +2,7 @@
 
 use dfs_wire::{Refusal, v1};
 
+use crate::entry::Seen;
 use crate::fs::Fs;
 use crate::session::{Fate, Sent};
 
@@ -41,6 +42,11 @@ impl Fs {
     /// afterwards. Its outcome is unknown if its session has ended.
     pub async fn fate_of(&self, sent: Sent) -> Result<Fate, Refusal> {
         self.shared.session.fate_of(sent).await
+    }
+
+    /// Returns the newest record that this client has seen (FOLD-S6), for a later client.
+    pub fn newest_record(&self) -> Seen<()> {
+        self.shared.dialog.continuity.seen()
     }
 
     /// Returns the grants that this client has for an inode (FOLD-M4), for a later client.

@@ -7,7 +7,7 @@ use dfs_wire::v1::mutate;
 use dfs_wire::v1::request::Op;
 
 use crate::dialog::kind_of;
-use crate::entry::Committed;
+use crate::entry::{Committed, Seen};
 
 /// Each client gets a range of this size for the numbers of its changes and extents.
 const NUMBERS_OF_ONE: u64 = 1 << 40;
@@ -50,6 +50,8 @@ pub struct Succession {
     pub session: u64,
     /// The number of earlier clients.
     pub generation: u64,
+    /// The last result of [`crate::Fs::newest_record`] in an earlier client.
+    pub newest_record: Option<Seen<()>>,
 }
 
 impl Succession {

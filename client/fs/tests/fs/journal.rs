@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use dfs_fs::{Address, Code, Fate, Fs, FsConfig, Journal, Sent, Succession};
+use dfs_fs::{Address, Code, Fate, Fs, FsConfig, Journal, Seen, Sent, Succession};
 
 use crate::fake::Cluster;
 
@@ -10,6 +10,7 @@ use crate::fake::Cluster;
 struct Memory {
     sent: Mutex<Vec<Sent>>,
     recalled: Mutex<Option<Fate>>,
+    newest_record: Mutex<Option<Seen<()>>>,
 }
 
 impl Journal for Memory {
@@ -35,6 +36,7 @@ async fn client(cluster: &Arc<Cluster>, memory: &Arc<Memory>, generation: u64) -
             .last()
             .map_or(0, |it| it.session),
         generation,
+        newest_record: memory.newest_record.lock().unwrap().take(),
     };
     let (env, config) = (dfs_env::Env::real(), FsConfig::default());
     let connecting = Fs::connect_after(env, cluster.clone(), config, Some(succession));
@@ -47,10 +49,15 @@ async fn a_successor_keeps_the_session_and_repeats_no_change() {
     let [a, b] = ["/a", "/b"].map(|path| Address::new(path).unwrap());
     let first = client(&cluster, &memory, 0).await;
     let made = first.mkdir(&a, None, false).await.unwrap();
+    *memory.newest_record.lock().unwrap() = Some(first.newest_record());
     drop(first);
     cluster.fail_over();
 
+    // FOLD-S6: it waits while the log has other records.
+    cluster.state.lock().later_us = 1000;
     let second = client(&cluster, &memory, 1).await;
+    second.session().await.unwrap_err();
+    cluster.state.lock().later_us = 0;
     let sent = memory.sent.lock().unwrap()[0];
     let fate = second.fate_of(sent).await.unwrap();
     assert!(matches!(fate, Fate::Made(it) if (it.lsn, it.inode) == (made.lsn, made.inode)));

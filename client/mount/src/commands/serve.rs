@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dfs_cli::{Call, Exit, Failure, Outcome};
-use dfs_fs::{Consistency, Fs, FsConfig, News, Succession};
+use dfs_fs::{Consistency, Fs, FsConfig, News, Seen, Succession};
 use fuser::{Config, MountOption, SessionACL};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -17,7 +17,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use super::mount::{Args, KernelOption, cannot_mount};
 use super::prepare::{Prepared, prepare};
 use crate::fuse::{Device, Kernel};
-use crate::keeper::records::{End, Origin, Record};
+use crate::keeper::records::{End, Newest, Origin, Record};
 use crate::mount::Mount;
 use crate::noting::{Noting, adopt_nodes};
 use crate::rules::notes::Notes;
@@ -155,6 +155,19 @@ pub(super) fn kernel_config(args: &Args, prepared: &Prepared) -> Config {
     config
 }
 
+fn succession_of(inherited: &Inherited) -> Succession {
+    Succession {
+        journal: inherited.noting.clone(),
+        session: inherited.noting.session(),
+        generation: inherited.origin.generation,
+        newest_record: Newest::only(&inherited.notes).map(|it| Seen {
+            value: (),
+            lsn: it.lsn,
+            log_time_us: it.log_time_us,
+        }),
+    }
+}
+
 /// Connects the clients of the mount, and starts its tasks.
 async fn start(
     call: &Call,
@@ -181,11 +194,7 @@ async fn start(
         // The cluster would replace an owner with these numbers by the user who has signed in.
         (config.uid, config.gid) = (u32::MAX, u32::MAX);
     }
-    let succession = Some(Succession {
-        journal: noting.clone(),
-        session: noting.session(),
-        generation,
-    });
+    let succession = Some(succession_of(inherited));
     // A new client has no operation, so an undo of this command cannot take back what programs have written.
     let connecting = Fs::connect_after(call.env.clone(), cluster.connector, config, succession);
     let fs = Box::pin(connecting).await?;

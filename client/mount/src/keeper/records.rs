@@ -36,7 +36,7 @@ macro_rules! kinds {
 
 kinds!(Origin = 1, Report = 2, End = 3, Session = 4, Change = 5);
 kinds!(Outcomes = 6, Node = 7, File = 8, Handle = 9, Listing = 10);
-kinds!(Reserved = 11);
+kinds!(Reserved = 11, Newest = 12);
 
 /// The properties that the mount got at its start. The keeper writes this note, and the mount process all others.
 #[derive(Clone, PartialEq, Message)]
@@ -110,6 +110,15 @@ pub(crate) struct End {
 pub(crate) struct Session {
     #[prost(uint64, tag = "1")]
     pub(crate) id: u64,
+}
+
+/// The newest record of the log that the mount has seen (FOLD-S6). It is renewed every second.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Newest {
+    #[prost(uint64, tag = "1")]
+    pub(crate) lsn: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) log_time_us: u64,
 }
 
 /// A change that is not answered yet, by its session and slot.
