@@ -5,12 +5,14 @@ use crate::details::timestamp;
 use crate::errors::{Answer, error, refused};
 use crate::presign::REGION;
 use crate::visit::{BUCKET_MODE, Visit};
+use dfs_rpc::trace::carried;
 use dfs_wire::objects::HIDDEN;
 use dfs_wire::v1::change_object::Change;
 use dfs_wire::{Code, v1};
 use futures::TryStreamExt;
 use s3s::path::check_bucket_name;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result, dto};
+use std::sync::Arc;
 
 /// The buckets in one answer, as in S3.
 const BUCKETS_MAX: i32 = 10_000;
@@ -89,8 +91,19 @@ impl Visit {
         }))
     }
 
-    /// As in the oldest region of S3, the owner may create a bucket again.
+    /// Runs in a task, because a client that disconnects must not leave a bucket without its object lock.
     pub(super) async fn create_bucket(
+        self: &Arc<Self>,
+        request: S3Request<dto::CreateBucketInput>,
+    ) -> Answer<dto::CreateBucketOutput> {
+        let own = self.clone();
+        let creating = carried(async move { Box::pin(own.create_with_settings(request)).await });
+        let created = self.gateway.env.spawn("s3 bucket", creating).await;
+        created.map_err(|_| S3Error::new(S3ErrorCode::InternalError))?
+    }
+
+    /// As in the oldest region of S3, the owner may create a bucket again.
+    async fn create_with_settings(
         &self,
         request: S3Request<dto::CreateBucketInput>,
     ) -> Answer<dto::CreateBucketOutput> {

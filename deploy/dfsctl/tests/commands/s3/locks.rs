@@ -1,6 +1,6 @@
 //! Locks objects through a gateway, tries to change them with commands, and fills the quota of a bucket.
 use super::wire::Client;
-use crate::system::{System, lsn};
+use crate::system::{System, lsn, until};
 
 pub(super) const RULE: &str = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>\
     <Rule><DefaultRetention><Mode>GOVERNANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>";
@@ -27,6 +27,20 @@ fn lock_of(s3: &Client, object: &str) -> [String; 3] {
     LOCKED.map(|header| head.header(header.0).to_owned())
 }
 
+fn assert_lock_survives_disconnect(s3: &Client) {
+    let enabled = [("x-amz-bucket-object-lock-enabled", "true")];
+    let succeeds = |line: &str| s3.ask(line).status == 200;
+    let connection = s3.begin("PUT /left", &enabled, "");
+    // The lock follows within milliseconds, so a pause would miss the moment.
+    until("made the bucket", || {
+        (0..100).find(|_| succeeds("HEAD /left"))
+    });
+    drop(connection);
+    until("enabled the lock", || {
+        succeeds("GET /left?object-lock=").then_some(())
+    });
+}
+
 fn hold(status: &str) -> String {
     format!("<LegalHold><Status>{status}</Status></LegalHold>")
 }
@@ -34,6 +48,7 @@ fn hold(status: &str) -> String {
 #[test]
 fn a_locked_version_stays_for_every_interface() {
     let (system, s3) = with_vault();
+    assert_lock_survives_disconnect(&s3);
     let without = s3.with("PUT /my-bucket?object-lock=", &[], RULE);
     assert_eq!(without.error(), "409 InvalidBucketState");
     assert_eq!(s3.ok("GET /vault?object-lock=", "").all("Days"), ["1"]);

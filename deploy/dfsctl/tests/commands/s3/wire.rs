@@ -78,6 +78,10 @@ pub(crate) fn gateway(
 
 /// Sends a request to a URL of a gateway, without signing it.
 pub(crate) fn send(method: &str, url: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
+    receive(begin(method, url, headers, body))
+}
+
+fn begin(method: &str, url: &str, headers: &[(&str, &str)], body: &[u8]) -> TcpStream {
     let rest = url.strip_prefix("http://").expect("a URL");
     let (host, target) = rest.split_at(rest.find('/').expect("a path"));
     let mut request = format!("{method} {target} HTTP/1.1\r\nhost: {host}\r\n");
@@ -104,6 +108,10 @@ pub(crate) fn send(method: &str, url: &str, headers: &[(&str, &str)], body: &[u8
             .shutdown(std::net::Shutdown::Write)
             .expect("a socket");
     }
+    stream
+}
+
+fn receive(mut stream: TcpStream) -> Answer {
     let mut all = Vec::new();
     stream.read_to_end(&mut all).expect("answered");
     let end = all
@@ -157,6 +165,16 @@ impl Client {
 
     /// `line` is the method and the target, which is encoded and has its parameters in order.
     pub(crate) fn with(&self, line: &str, more: &[(&str, &str)], body: impl AsRef<[u8]>) -> Answer {
+        receive(self.begin(line, more, body))
+    }
+
+    /// Sends a request, and does not wait for its answer.
+    pub(crate) fn begin(
+        &self,
+        line: &str,
+        more: &[(&str, &str)],
+        body: impl AsRef<[u8]>,
+    ) -> TcpStream {
         let (method, target) = line.split_once(' ').expect("a method");
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let ((now, credential), hash) = (self.credential(), sha256(body.as_ref()));
@@ -192,7 +210,7 @@ impl Client {
         );
         headers.retain(|it| it.0 != "host");
         headers.push(("authorization", &authorization));
-        send(
+        begin(
             method,
             &format!("{}{target}", self.endpoint),
             &headers,
