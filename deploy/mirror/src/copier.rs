@@ -71,6 +71,8 @@ pub(crate) async fn run(hub: Arc<Hub>) {
             outcome = Box::pin(copy(&hub, tasks.env().clone(), mirror.clone(), &mut failed_seeds)) => outcome,
         };
         drop(tasks);
+        // The store of a failed or interrupted seed may fill the disk, and this process may never seed again.
+        Replay::fresh_dir(&hub.env, hub.dir.join("seed")).await;
         let Err(refusal) = outcome else { continue };
         if refusal.code() != Code::Conflict {
             hub.note(Job::Copier, Some(&refusal));
@@ -168,8 +170,6 @@ async fn reseed(
     hub.note(Job::Copier, Some(&refusal));
     hub.env.sleep(AFTER_SEED.pause(*failed_seeds)).await;
     *failed_seeds = failed_seeds.saturating_add(1);
-    // The store of the seed may fill the disk, and this process may never seed again.
-    Replay::fresh_dir(&hub.env, hub.dir.join("seed")).await;
     hub.step_down(&refusal); // after the pause, because the next copier begins at once
     Err(refusal)
 }

@@ -77,7 +77,6 @@ pub(crate) async fn run(
     while !Box::pin(writing.step(hub)).await? {}
     drop(writing);
     tracing::info!(lsn, "the mirror has a whole state of its source");
-    Replay::fresh_dir(&hub.env, hub.dir.join("seed")).await;
     Ok(())
 }
 

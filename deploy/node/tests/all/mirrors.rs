@@ -278,6 +278,13 @@ async fn former_extents_are_deleted_although_the_mirror_restarts_after_its_first
     let role = pair.role();
     pair.follows(&role).await;
     assert_eq!(pair.copies(awaited).await.len(), 1);
+
+    // A new limit interrupts the copier, which then removes the store of a seed.
+    let seed = pair.dir.path().join("work/seed");
+    std::fs::create_dir_all(&seed).unwrap();
+    pair.edit(|it| it.bytes_per_s = 1 << 30).await;
+    let is_removed = async || (!seed.exists()).then_some(());
+    until(&pair.env, "the store was removed", is_removed).await;
 }
 
 /// MIRROR-M9
