@@ -94,6 +94,12 @@ impl DevDirectory {
         self.path.join(format!("replica-{number}"))
     }
 
+    /// Counts the directories of a role, such as `unit`; `None` if there are none. A restore leaves them without a state.
+    pub(crate) fn slots(&self, role: &str) -> Option<u32> {
+        let is_there = |slot: &u32| self.path.join(format!("{role}-{slot}")).is_dir();
+        (1..=64).take_while(is_there).last()
+    }
+
     pub(crate) fn log_path(&self) -> PathBuf {
         self.path.join("dev.log")
     }

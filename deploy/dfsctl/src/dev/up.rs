@@ -195,17 +195,18 @@ impl Place {
     fn numbers(&self, directory: &DevDirectory) -> Outcome<Numbers> {
         let made = directory.state()?;
         let asked = self.sequencers.as_ref().and_then(|n| n.parse().ok());
-        let number = |name, asked: Option<u32>, of: fn(&Running) -> u32| {
-            let number = as_made(directory, name, asked, made.as_ref().map(of));
-            Ok::<_, Failure>(number?.unwrap_or(1))
+        let number = |name, asked: Option<u32>, has: Option<u32>| {
+            Ok::<_, Failure>(as_made(directory, name, asked, has)?.unwrap_or(1))
         };
+        // Further voters would elect their own leader, which halts the voter of a restored cluster.
+        let sequencers = made.as_ref().map(|state| state.sequencers);
+        let sequencers = sequencers.or_else(|| directory.slots("sequencer"));
+        let materializers = made.as_ref().map(|state| state.materializers);
         let kept = made.as_ref().and_then(|state| state.retention_seconds);
         Ok(Numbers {
             units: self.units(directory, made.as_ref())?,
-            sequencers: number("sequencers", asked, |state| state.sequencers)?,
-            materializers: number("materializers", self.materializers, |state| {
-                state.materializers
-            })?,
+            sequencers: number("sequencers", asked, sequencers)?,
+            materializers: number("materializers", self.materializers, materializers)?,
             retention_seconds: as_made(directory, "retention", self.retention, kept)?,
         })
     }
@@ -213,17 +214,14 @@ impl Place {
     /// Returns the number of units. More units can be added to a stopped system. This also restores a unit directory
     /// that was found again, as `unit-N`.
     fn units(&self, directory: &DevDirectory, made: Option<&Running>) -> Outcome<u32> {
-        let (Some(asked), Some(made)) = (self.units, made) else {
-            // A restore leaves the directories of its units, and no state.
-            let is_there = |slot: &u32| directory.path().join(format!("unit-{slot}")).is_dir();
-            let found = (1..=64).take_while(is_there).last();
-            let known = self.units.or(made.map(|made| made.units));
-            return Ok(known.or(found).unwrap_or(1));
+        let has = made.map_or_else(|| directory.slots("unit"), |made| Some(made.units));
+        let (Some(asked), Some(has)) = (self.units, has) else {
+            return Ok(self.units.or(has).unwrap_or(1));
         };
-        let (has, flag) = (made.units, dir_flag(directory));
+        let flag = dir_flag(directory);
         let (why, advice) = match asked.cmp(&has) {
             Ordering::Equal => return Ok(asked),
-            Ordering::Greater if !directory.is_served()? => return Ok(asked),
+            Ordering::Greater if made.is_none() || !directory.is_served()? => return Ok(asked),
             Ordering::Greater => (
                 format!("it is running with {has}"),
                 format!(
@@ -319,6 +317,10 @@ async fn start_here(
         retention_seconds,
     } = place.numbers(directory)?;
     let made = directory.state()?;
+    let first_units = match &made {
+        Some(made) => made.first_units.or(Some(made.units)),
+        None => directory.slots("unit"),
+    };
     if made.is_none() {
         space::check_before_start(directory)?;
     }
@@ -337,10 +339,7 @@ async fn start_here(
         pid: std::process::id(),
         address: node.address().to_string(),
         units,
-        first_units: made.as_ref().and_then(|made| {
-            let first = made.first_units.unwrap_or(made.units);
-            (first != units).then_some(first)
-        }),
+        first_units: first_units.filter(|first| *first != units),
         sequencers,
         materializers,
         retention_seconds: match made {

@@ -128,6 +128,7 @@ fn the_records_before_a_hole_become_a_new_cluster_and_the_rest_is_named() {
         "the source has changed"
     );
 
+    system.refused(11, "dev up --port 0 --units 1".split(' '));
     assert!(system.ok(["dev", "up", "--port", "0"]).contains("units 2"));
     assert_eq!(system.ok(["cat", "/kept"]), kept);
     assert_eq!(system.ok(["ls", "/dir"]), "");
@@ -168,7 +169,9 @@ fn a_cluster_that_requires_credentials_stays_closed_and_lets_an_administrator_in
         said.contains("no record of these directories is lost"),
         "{said}"
     );
-    system.ok(["dev", "up", "--port", "0"]);
+    system.refused(11, "dev up --port 0 --sequencers 3".split(' '));
+    let said = system.ok("dev up --port 0 --units 3".split(' '));
+    assert!(said.contains("config get replication"), "{said}");
     assert_eq!(system.run(["ls", "/"]).code, 5);
     system.ok(["security", "recover", "admin", "--dir", "dev"]);
     assert!(system.ok(["ls", "/"]).contains("dir"));
