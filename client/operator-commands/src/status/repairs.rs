@@ -1,6 +1,6 @@
 //! Shows the repairs and moves that the cluster is making by itself.
 use super::Seen;
-use super::problems::log::is_beyond_repair;
+use super::problems::log::{has_records, is_beyond_repair};
 use dfs_cli::{calendar, figures, quote};
 use dfs_wire::roles::ShardRole;
 use dfs_wire::v1;
@@ -34,7 +34,7 @@ pub(super) fn repairs(seen: &Seen) -> Vec<String> {
     lines.extend(
         stripes
             .iter()
-            .filter(|stripe| stripe.closed)
+            .filter(|stripe| stripe.closed && has_records(seen, stripe))
             .filter_map(closed),
     );
     for (member, answer) in &seen.status.materializers {

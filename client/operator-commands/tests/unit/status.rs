@@ -583,6 +583,22 @@ fn copies_of_the_log_that_are_to_come_are_told() {
 }
 
 #[test]
+fn the_copy_of_a_trimmed_stripe_is_no_repair() {
+    let mut seen = seen();
+    seen.status.sequencer.stripes.push(v1::StripeState {
+        closed: true,
+        last_lsn: 5,
+        copies: vec![v1::UnitRef::default()],
+        ..Default::default()
+    });
+    for (trim_lsn, is_shown) in [(5, true), (6, false)] {
+        let history = seen.status.sequencer.history.get_or_insert_default();
+        history.trim_lsn = trim_lsn;
+        assert_eq!(to_text(&seen, false).contains("is copied to"), is_shown);
+    }
+}
+
+#[test]
 fn damage_to_extents_is_told() {
     let mut answer = v1::UnitStatusAnswer {
         damaged_extents: 2,

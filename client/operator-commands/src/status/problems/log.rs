@@ -186,6 +186,12 @@ fn range(seen: &Seen, stripe: &v1::StripeState) -> (u64, u64) {
     (stripe.first_lsn.max(trim_lsn).max(1), last_lsn)
 }
 
+/// Returns whether the stripe has records that are not trimmed. Otherwise no unit finishes its copy of the stripe.
+pub(crate) fn has_records(seen: &Seen, stripe: &v1::StripeState) -> bool {
+    let (first, last) = range(seen, stripe);
+    first <= last
+}
+
 /// Names the first of these ranges, and counts the others.
 fn shown(joined: &[(u64, u64)]) -> String {
     let texts = joined.iter().take(RANGES_SHOWN_MAX);
@@ -242,8 +248,8 @@ fn problem(seen: &Seen, lack: &Lack, ranges: Ranges, parts: &BTreeSet<u64>) -> P
 
 /// Returns whether the unit was asked to copy a stripe and has not reported yet that it has all of it.
 fn is_copying(seen: &Seen, unit: u64) -> bool {
-    let mut stripes = seen.status.sequencer.stripes.iter();
-    stripes.any(|stripe| {
+    let stripes = seen.status.sequencer.stripes.iter();
+    stripes.filter(|it| has_records(seen, it)).any(|stripe| {
         let mut copies = stripe.copies.iter();
         copies.any(|copy| copy.unit_id == unit) && !stripe.locations.contains(&unit)
     })
