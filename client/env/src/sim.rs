@@ -7,6 +7,7 @@ mod platter;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::path::Path;
+use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicI64, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -146,13 +147,9 @@ impl SimWorld {
         F: FnOnce(SimWorld) -> Fut,
         Fut: Future,
     {
-        let mut builder = tokio::runtime::Builder::new_current_thread();
-        builder.enable_time().start_paused(true);
-        seed_runtime(&mut builder, seed);
-        let runtime = builder
-            .build()
-            .expect("a runtime without I/O needs nothing that can fail");
-        runtime.block_on(f(SimWorld::new(seed)))
+        let (main, mut output) = (Box::pin(f(SimWorld::new(seed))), None);
+        run_paused(seed, pin!(async { output = Some(main.await) }));
+        output.expect("the main future has ended")
     }
 
     /// Returns a handle that shows later what still refers to this world.
@@ -247,6 +244,17 @@ impl SimWorld {
     pub fn random_u64(&self) -> u64 {
         self.chance.drawn.lock().next_u64()
     }
+}
+
+/// Runs `main` with paused time. It is not generic, so that tokio's scheduler is not compiled again for each test.
+fn run_paused(seed: u64, main: Pin<&mut (dyn Future<Output = ()> + '_)>) {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    builder.enable_time().start_paused(true);
+    seed_runtime(&mut builder, seed);
+    let runtime = builder
+        .build()
+        .expect("a runtime without I/O needs nothing that can fail");
+    runtime.block_on(main);
 }
 
 /// The random choices of tokio (select!, watch) follow the seed if it is built with `tokio_unstable`.
