@@ -41,7 +41,8 @@ pub enum Credentials {
 
 impl Credentials {
     /// Returns the value of [`AUTHORIZATION`].
-    pub(crate) fn to_header(&self) -> AsciiMetadataValue {
+    #[doc(hidden)]
+    pub fn to_header(&self) -> AsciiMetadataValue {
         let text = match self {
             Credentials::AccessKey { id, secret } => format!("{KEY_SCHEME} {id}:{secret}"),
             Credentials::Token(token) => format!("{TOKEN_SCHEME} {token}"),

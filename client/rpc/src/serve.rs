@@ -146,8 +146,16 @@ pub fn serve(
     roles: SharedRoles,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> BoxFuture<'static, Result<(), tonic::transport::Error>> {
-    // Boxed, so that tonic's server is compiled in this crate, and not in every crate that serves.
-    Box::pin(serve_until(listener, roles, stop.boxed()))
+    serve_boxed(listener, roles, stop.boxed())
+}
+
+/// Boxes the server. It is not generic, so that tonic's server is compiled here, and not in every crate that serves.
+fn serve_boxed(
+    listener: TcpListener,
+    roles: SharedRoles,
+    stop: BoxFuture<'static, ()>,
+) -> BoxFuture<'static, Result<(), tonic::transport::Error>> {
+    Box::pin(serve_until(listener, roles, stop))
 }
 
 async fn serve_until(

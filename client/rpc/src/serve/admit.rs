@@ -223,6 +223,3 @@ fn sent_in_clear() -> Refusal {
     )
     .advice("Connect with TLS. Others may have read these credentials, so have them replaced")
 }
-
-#[cfg(test)]
-mod tests;

@@ -67,6 +67,19 @@ pub(crate) async fn dial(endpoint: Endpoint, address: &str, tls: &Tls) -> Result
     })
 }
 
+impl Tls {
+    /// Opens a channel without the handshake of R1, for tests of what a server admits.
+    #[doc(hidden)]
+    pub fn channel<'a>(
+        &'a self,
+        endpoint: Endpoint,
+        address: &'a str,
+    ) -> BoxFuture<'a, Result<Channel, Refusal>> {
+        let dialled = Box::pin(dial(endpoint, address, self));
+        Box::pin(async move { Ok(dialled.await?.channel) })
+    }
+}
+
 impl Target {
     fn unavailable(&self, why: impl Into<String>) -> Refusal {
         Refusal::new(Code::Unavailable, &self.address, why)

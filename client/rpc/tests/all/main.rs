@@ -1,5 +1,6 @@
 //! Tests calls between processes.
 
+mod admission;
 mod callers;
 mod capabilities;
 mod leading;

@@ -1,17 +1,16 @@
 //! Tests over loopback which callers each call admits, and when streams end.
-use super::{ADMINISTER, Needs, OBSERVE, OPERATE};
-use crate::access::Gate;
-use crate::caller::Caller;
-use crate::connector::NodeConnector;
-use crate::credentials::{AUTHORIZATION, Credentials, issue_token};
-use crate::roles::{Answers, Connector, Materializer, Requests};
-use crate::serve::{Roles, SharedRoles, serve};
-use crate::status::{from_status, is_transport};
-use crate::tls::{Authority, Holder, Identity, SigningRequest, Tls, Validity, dial};
 use async_trait::async_trait;
 use bytes::Bytes;
 use dfs_env::Env;
 use dfs_keys::Secret;
+use dfs_rpc::access::Gate;
+use dfs_rpc::caller::Caller;
+use dfs_rpc::connector::NodeConnector;
+use dfs_rpc::credentials::{Credentials, issue_token};
+use dfs_rpc::roles::{Answers, Connector, Materializer, Requests};
+use dfs_rpc::serve::{Roles, SharedRoles, serve};
+use dfs_rpc::status::{from_status, is_transport};
+use dfs_rpc::tls::{Authority, Holder, Identity, SigningRequest, Tls, Validity};
 use dfs_wire::v1::admin_request::Op;
 use dfs_wire::v1::{Security, UserRole};
 use dfs_wire::{Code, DESCRIPTORS, Refusal, v1};
@@ -36,6 +35,19 @@ const ROLES: [UserRole; 4] = [
     UserRole::Operate,
     UserRole::Administer,
 ];
+
+/// The right that a call is expected to need.
+#[derive(Clone, Copy, PartialEq)]
+enum Needs {
+    Nothing,
+    SignedIn,
+    Role(UserRole),
+    Member,
+}
+
+const OBSERVE: Needs = Needs::Role(UserRole::Observe);
+const OPERATE: Needs = Needs::Role(UserRole::Operate);
+const ADMINISTER: Needs = Needs::Role(UserRole::Administer);
 
 /// The right that each method needs if its message is empty.
 #[rustfmt::skip]
@@ -229,8 +241,8 @@ impl Rig {
 
     async fn channel(&self, tls: &Tls) -> Channel {
         let endpoint = Endpoint::from_shared(format!("http://{}", self.address));
-        let dialled = Box::pin(dial(endpoint.expect("an address"), &self.address, tls));
-        dialled.await.expect("it listens").channel
+        let dialled = tls.channel(endpoint.expect("an address"), &self.address);
+        dialled.await.expect("it listens")
     }
 
     async fn stream(&self, client: &NodeConnector) -> Result<Answers<v1::AnswerBatch>, Refusal> {
@@ -262,7 +274,7 @@ async fn call(
     let mut request = hyper::Request::post(format!("/dfs.v1.{method}"))
         .header("content-type", "application/grpc");
     if let Some(credentials) = credentials {
-        request = request.header(AUTHORIZATION, credentials.to_header().as_encoded_bytes());
+        request = request.header("authorization", credentials.to_header().as_encoded_bytes());
     }
     let request = request
         .body(Body::new(Full::new(frame)))
@@ -400,14 +412,14 @@ async fn streams_end_when_their_callers_are_no_longer_admitted() {
 async fn the_end_of_a_revoked_stream_and_the_next_attempt_are_audited() {
     let rig = Rig::start(Security::Required).await;
     let dir = tempfile::tempdir().expect("a directory");
-    crate::audit::start(rig.gate.env(), &rig.gate, dir.path().to_owned()).await;
+    dfs_rpc::audit::start(rig.gate.env(), &rig.gate, dir.path().to_owned()).await;
     let client = rig.client(Some(rig.token(0)));
     let answers = rig.stream(&client).await.expect("admitted");
     rig.change(|table| table.users[0].generation += 1);
     assert_eq!(rig.end_of(answers).await, Code::Denied);
     let answer = client.identified().await.expect_err("revoked");
     assert_eq!(answer.get().why, "they are wrong, or were revoked");
-    crate::audit::flush(&rig.gate).await;
+    dfs_rpc::audit::flush(&rig.gate).await;
     let text = std::fs::read_to_string(dir.path().join("refused-000001.jsonl")).expect("written");
     assert_eq!(text.lines().count(), 2, "{text}");
     for line in text.lines() {
