@@ -5,12 +5,6 @@
 mod newer;
 mod rebuild;
 mod tail;
-#[cfg(test)]
-#[allow(
-    clippy::single_range_in_vec_init,
-    reason = "a log without gaps is the usual case"
-)]
-mod tests;
 mod witnessed;
 mod write;
 
@@ -21,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 pub use witnessed::is_current;
-pub use write::{read, write};
+pub use write::{read, write, write_in_place};
 
 /// The part of the log that the directory of one log unit proves.
 #[derive(Clone, Debug, Default)]

@@ -35,7 +35,7 @@ impl Order {
     }
 
     /// Returns whether the system was in this run. Marks of very old runs are not kept, so these runs count as known.
-    pub(crate) fn has_run(&self, number: u64, mark: u64) -> bool {
+    pub fn has_run(&self, number: u64, mark: u64) -> bool {
         let lineage = self.lineage.clone().unwrap_or_default();
         let since = lineage.runs.checked_sub(number);
         let then = since.map(|since| lineage.marks.iter().rev().nth(since as usize));

@@ -13,7 +13,7 @@ pub(crate) const WAITING_RUNS_MAX: usize = 65_536;
 impl Stripe {
     /// Returns the row that gets all runs from this LSN on. A row from a promotion may end earlier. It keeps its runs,
     /// but must not claim that the stripe has none between.
-    pub(crate) fn waiting_from(&mut self, id: u64, lsn: u64) -> &mut v1::WaitingRuns {
+    pub fn waiting_from(&mut self, id: u64, lsn: u64) -> &mut v1::WaitingRuns {
         let waiting = self.waiting.get_or_insert_default();
         if waiting.to_lsn < lsn {
             (waiting.stripe, waiting.from_lsn) = (id, lsn);

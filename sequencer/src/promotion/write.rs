@@ -33,7 +33,7 @@ pub fn write<'a>(env: &'a Env, dirs: &'a [PathBuf], order: Order) -> BoxFuture<'
             })
             .await?;
         }
-        promoted::write(env, &aside, order).await?;
+        write_in_place(env, &aside, order).await?;
         let (aside, dirs) = (aside.clone(), dirs.to_vec());
         env.blocking(move || {
             let mut pairs = aside.iter().zip(&dirs);
@@ -41,6 +41,16 @@ pub fn write<'a>(env: &'a Env, dirs: &'a [PathBuf], order: Order) -> BoxFuture<'
         })
         .await
     })
+}
+
+/// Writes the directories without renaming them, which also works on simulated disks. A crash leaves them incomplete.
+#[doc(hidden)]
+pub fn write_in_place<'a>(
+    env: &'a Env,
+    dirs: &'a [PathBuf],
+    order: Order,
+) -> BoxFuture<'a, io::Result<()>> {
+    Box::pin(promoted::write(env, dirs, order))
 }
 
 fn beside(dir: &Path) -> PathBuf {

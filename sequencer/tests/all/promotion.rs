@@ -1,12 +1,19 @@
 //! Tests orders that are rebuilt from units with more or less of the log.
-use super::*;
-use crate::order::{Lane, Member, Unit};
-use crate::raft::promoted;
-use crate::{NoPeers, SequencerConfig, SequencerRole};
+#![allow(
+    clippy::single_range_in_vec_init,
+    reason = "a log without gaps is the usual case"
+)]
+
+use crate::world::subscribe;
 use dfs_env::sim::SimWorld;
 use dfs_rpc::caller::Caller;
 use dfs_rpc::roles::{Requests, Sequencer};
+use dfs_sequencer::order::{Lane, Member, Order, Stripe, Unit};
+use dfs_sequencer::promotion::{self, Findings, LaneFound, UnitFound, judge};
+use dfs_sequencer::{NoPeers, SequencerConfig, SequencerRole};
+use dfs_wire::Code;
 use dfs_wire::format::FORMAT;
+use dfs_wire::v1::{self, UnitState};
 use futures::{StreamExt, stream};
 use std::sync::Arc;
 use std::time::Duration;
@@ -511,11 +518,11 @@ fn a_sequencer_starts_from_it_and_its_directory_is_read_again() {
         let found = judge(&order, &units).expect("judged");
         let new = found.rebuild(&order, &units, DAY_US, MARK).expect("made");
         let dirs = ["sequencer-1".into()];
-        promoted::write(&env, &dirs, new.clone())
+        promotion::write_in_place(&env, &dirs, new.clone())
             .await
             .expect("written");
         let disk = env.disk(&dirs[0]).expect("free");
-        let read = promoted::read(&*disk, None).await.expect("read");
+        let read = promotion::read(&*disk, None).await.expect("read");
         assert_eq!((read.next_lsn, &read.cuts), (13, &new.cuts));
         drop(disk);
         let mut config = SequencerConfig::single("here:1", 3, 2);
@@ -527,9 +534,12 @@ fn a_sequencer_starts_from_it_and_its_directory_is_read_again() {
         while !role.leads() {
             env.sleep(Duration::from_millis(5)).await;
         }
-        let order = role.shared_board().with(|seen| seen.order.clone());
-        assert_eq!((order.next_lsn, order.cluster_id), (13, new.cluster_id));
-        assert!(order.applied_index > new.applied_index);
+        let (base, _) = subscribe(&role).await;
+        assert_eq!(
+            (base.next_lsn, base.cluster_id.to_vec()),
+            (13, new.cluster_id)
+        );
+        assert!(base.raft_index > new.applied_index);
         // A unit that was given up had stamped more than the log has now, and was restored.
         let refused = role.unit(Caller::own(), says(3, 50)).await;
         assert_eq!(refused.err().map(|it| it.code()), Some(Code::Mismatch));
