@@ -55,3 +55,5 @@ pub use scenario::{Broken, Failure, Options, Report, run};
 pub use slow_parts::{Compared, Figure, slow_parts};
 pub use soak::{Look, Soaked, soak};
 pub use splitting::{FIRST_SEED_WITH_BUCKETS, FIRST_SEED_WITH_SHARDS, FIRST_SEED_WITH_SLICES};
+pub use states::{Patience, TICKS};
+pub use trace::Trace;

@@ -59,28 +59,34 @@ where
     Fut: Future,
 {
     SimWorld::run(seed, |world| async move {
-        let env = world.node("judge");
-        let network = Network::new(&world, &env, Trace::off());
-        network.keep_steady();
-        let cluster = Cluster {
-            late_units: Arc::new(Mutex::new(UNITS[units..].iter().copied().collect())),
-            ..Cluster::new(network, &SEQUENCERS[..1])
-        };
-        cluster.start_all();
-        let clients = CLIENTS.map(|name| connect(&world, &cluster, name));
-        let clients = futures::future::join_all(clients).await;
-        let Ok(clients) = <[Fs; CLIENTS.len()]>::try_from(clients) else {
-            unreachable!("as many as there are names");
-        };
-        let processes = Processes { cluster, env };
-        if dfs_env::given::variable(WITH_SLICES).is_some() {
-            Box::pin(processes.slice(&clients[0], 1)).await;
-        }
-        if dfs_env::given::variable(WITH_BUCKETS).is_some() {
-            Box::pin(processes.divide_block_map(&clients[0], 2)).await;
-        }
+        let (processes, clients) = Box::pin(start_cluster(&world, units)).await;
         doing(processes, clients).await
     })
+}
+
+/// Starts the processes and the clients. It is not generic, so that it is not compiled again for each test.
+async fn start_cluster(world: &SimWorld, units: usize) -> (Processes, [Fs; CLIENTS.len()]) {
+    let env = world.node("judge");
+    let network = Network::new(world, &env, Trace::off());
+    network.keep_steady();
+    let cluster = Cluster {
+        late_units: Arc::new(Mutex::new(UNITS[units..].iter().copied().collect())),
+        ..Cluster::new(network, &SEQUENCERS[..1])
+    };
+    cluster.start_all();
+    let clients = CLIENTS.map(|name| connect(world, &cluster, name));
+    let clients = futures::future::join_all(clients).await;
+    let Ok(clients) = <[Fs; CLIENTS.len()]>::try_from(clients) else {
+        unreachable!("as many as there are names");
+    };
+    let processes = Processes { cluster, env };
+    if dfs_env::given::variable(WITH_SLICES).is_some() {
+        Box::pin(processes.slice(&clients[0], 1)).await;
+    }
+    if dfs_env::given::variable(WITH_BUCKETS).is_some() {
+        Box::pin(processes.divide_block_map(&clients[0], 2)).await;
+    }
+    (processes, clients)
 }
 
 /// Controls the processes of the cluster.

@@ -20,7 +20,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(5);
 const LOOKS: u32 = 1_000;
 /// The number of ticks, sent to all replicas after the fold has read the damaged row, before the damage counts as
 /// missed. That is more than between two digests, and leaves time for a refold.
-const TICKS: u32 = 200;
+pub const TICKS: u32 = 200;
 /// The time for one tick, before another replica is asked.
 const TICK_WITHIN: Duration = Duration::from_secs(2);
 const ABOVE_ALL_KEYS: [u8; 64] = [0xff; 64];
@@ -85,13 +85,13 @@ struct InUse {
 
 /// Counts the ticks until damage counts as missed. A digest can differ only after the fold has read the damaged row,
 /// which can take as long as a lease after the clients have finished. All ticks are available from then on.
-struct Patience {
+pub struct Patience {
     ticks_left: u32,
     untouched: usize,
 }
 
 impl Patience {
-    fn new(untouched: usize) -> Patience {
+    pub fn new(untouched: usize) -> Patience {
         let ticks_left = TICKS;
         Patience {
             ticks_left,
@@ -100,7 +100,7 @@ impl Patience {
     }
 
     /// Returns true if another tick may be sent.
-    fn takes_tick(&mut self, untouched: usize) -> bool {
+    pub fn takes_tick(&mut self, untouched: usize) -> bool {
         if untouched < self.untouched {
             *self = Patience::new(untouched);
         }
@@ -255,25 +255,4 @@ fn are_alike(cluster: &Cluster, space: Keyspace, one: &Rows, other: &Rows) -> bo
         let place = other.binary_search_by_key(&&row.0, |(key, _)| key);
         place.ok().is_none_or(|place| other[place] == *row)
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{Patience, TICKS};
-
-    fn ticks(patience: &mut Patience, untouched: usize) -> u32 {
-        (0..).take_while(|_| patience.takes_tick(untouched)).count() as u32
-    }
-
-    #[test]
-    fn all_ticks_are_given_after_a_damaged_row_was_met() {
-        let mut patience = Patience::new(1);
-        for _ in 1..TICKS {
-            assert!(patience.takes_tick(1));
-        }
-        assert_eq!(ticks(&mut patience, 0), TICKS, "met at the last moment");
-        assert_eq!(ticks(&mut patience, 0), 0, "and not again and again");
-        assert_eq!(ticks(&mut Patience::new(0), 0), TICKS, "met before");
-        assert_eq!(ticks(&mut Patience::new(2), 2), TICKS, "never met");
-    }
 }

@@ -7,7 +7,7 @@ use xxhash_rust::xxh3::Xxh3;
 const LINES_KEPT: usize = 60;
 
 /// The hash of a run so far.
-pub(crate) struct Trace {
+pub struct Trace {
     pub(crate) is_on: bool,
     prints: bool,
     state: Mutex<State>,
@@ -21,7 +21,7 @@ struct State {
 
 impl Trace {
     /// `prints`: writes every line to standard error, for comparing two runs.
-    pub(crate) fn new(prints: bool) -> Trace {
+    pub fn new(prints: bool) -> Trace {
         let state = State {
             hash: Xxh3::new(),
             events: 0,
@@ -43,7 +43,7 @@ impl Trace {
     }
 
     /// Adds an event at `us` after the start: its kind, the processes, and its bytes.
-    pub(crate) fn note(&self, us: u64, what: &str, who: &str, bytes: &[u8]) {
+    pub fn note(&self, us: u64, what: &str, who: &str, bytes: &[u8]) {
         if !self.is_on {
             return;
         }
@@ -69,7 +69,7 @@ impl Trace {
     }
 
     /// Returns (hash, events) so far.
-    pub(crate) fn so_far(&self) -> (u64, u64) {
+    pub fn so_far(&self) -> (u64, u64) {
         let state = self.state.lock();
         (state.hash.digest(), state.events)
     }
@@ -77,29 +77,5 @@ impl Trace {
     /// Returns the latest lines, oldest first.
     pub(crate) fn last_lines(&self) -> Vec<String> {
         self.state.lock().last.iter().cloned().collect()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::Trace;
-
-    fn hash(us: u64, what: &str, who: &str, bytes: &[u8]) -> u64 {
-        let trace = Trace::new(false);
-        trace.note(us, what, who, bytes);
-        trace.so_far().0
-    }
-
-    #[test]
-    fn every_part_counts() {
-        let one = hash(1, "a", "b", b"c");
-        assert_eq!(one, hash(1, "a", "b", b"c"));
-        for other in [
-            hash(2, "a", "b", b"c"),
-            hash(1, "ab", "", b"c"),
-            hash(1, "a", "b", b"d"),
-        ] {
-            assert_ne!(one, other);
-        }
     }
 }

@@ -119,6 +119,11 @@ impl Member {
         path.strip_prefix(&self.directory)?.strip_prefix('/')
     }
 
+    /// Returns true if Cargo does not build the unit tests of the library.
+    pub(crate) fn skips_unit_tests(&self) -> bool {
+        table(&self.manifest, "lib").get("test") == Some(&Value::Boolean(false))
+    }
+
     /// Returns all dependencies, including those for a single target platform.
     pub(crate) fn dependencies(&self, workspace: &Workspace) -> Vec<Dependency> {
         let mut sections = vec![self.manifest.clone()];

@@ -1,10 +1,10 @@
-//! Finds crates whose integration tests are more than one program.
+//! Finds crates whose integration tests are more than one program, and unit tests that are in no program.
 //!
 //! Each program is linked and run on its own, which takes longer than most of its tests.
 
 use std::cmp::Reverse;
 
-use crate::manifests::Workspace;
+use crate::manifests::{Member, Workspace};
 use crate::{Fault, Tree};
 
 pub fn check(tree: &Tree) -> Vec<Fault> {
@@ -14,6 +14,9 @@ pub fn check(tree: &Tree) -> Vec<Fault> {
     };
     let mut faults = Vec::new();
     for member in &workspace.members {
+        if member.skips_unit_tests() {
+            faults.extend(skipped_tests(tree, member));
+        }
         let paths = tree.files.iter().map(|file| file.path.as_str());
         let mut programs: Vec<&str> = paths
             .filter(|path| member.inside(path).is_some_and(is_program))
@@ -26,6 +29,18 @@ pub fn check(tree: &Tree) -> Vec<Fault> {
         faults.extend(others.iter().map(|path| Fault::new(path, 1, what.clone())));
     }
     faults
+}
+
+fn skipped_tests(tree: &Tree, member: &Member) -> Vec<Fault> {
+    let what =
+        "has tests that never run, because its crate sets `test = false`: move them to tests/";
+    let sources = format!("{}/src/", member.directory);
+    tree.files
+        .iter()
+        .filter(|file| file.path.starts_with(&sources))
+        .filter(|file| file.text.contains("cfg(test)") || file.text.contains("test]"))
+        .map(|file| Fault::new(&file.path, 1, what))
+        .collect()
 }
 
 /// Says if Cargo makes a program of integration tests of this file of a crate.
@@ -41,6 +56,18 @@ fn is_program(inside: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_unit_test_that_never_runs_is_found() {
+        let tree = Tree::of(&[
+            ("Cargo.toml", "[workspace]\nmembers = [\"log\"]\n"),
+            ("log/Cargo.toml", "[lib]\ntest = false\n"),
+            ("log/src/lib.rs", "#[cfg(test)]\nmod tests {}"),
+            ("log/tests/all/main.rs", "#[test]\nfn runs() {}"),
+        ]);
+        let places = Vec::from_iter(check(&tree).into_iter().map(|fault| fault.path));
+        assert_eq!(places, ["log/src/lib.rs"]);
+    }
 
     #[test]
     fn a_second_program_is_found() {

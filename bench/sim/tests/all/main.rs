@@ -15,6 +15,7 @@ mod full_disks;
 mod linearizable;
 mod long_lists;
 mod merged;
+mod patience;
 mod ranges;
 mod seeds;
 mod semantics;
@@ -28,6 +29,7 @@ mod space;
 mod space_sums;
 mod stored;
 mod streams;
+mod trace;
 mod watches;
 mod wrong_snapshots;
 
