@@ -19,6 +19,8 @@ pub(crate) struct Lanes {
     to_report: BTreeSet<u64>,
     /// Lanes that were reported as damaged, and not yet as complete again.
     told_bad: BTreeSet<u64>,
+    /// Lanes in which a read has found damage since the start. It may be repaired by now.
+    found_bad: BTreeSet<u64>,
     /// Lanes whose content has disagreed with a cut. This is logged for a person.
     disagreed: BTreeSet<u64>,
     /// A lane for which two cuts contradict each other (LOG-U9).
@@ -155,10 +157,13 @@ impl Lanes {
 
     /// Returns the stripes with a lane that lacks cut records, and is sealed or lacked them at Base. The unit may report
     /// such cuts as stamped: the records may be lost everywhere, or the cuts forgotten (LOG-U6).
+    /// Also returns those with cut records in which a read has found damage.
     pub(super) fn short_stripes(&self) -> BTreeSet<u64> {
         let waiting = self.waiting.iter().filter_map(|id| self.lanes.get(id));
         let short = waiting.filter(|it| it.is_sealed() || it.given_until() < it.missing_until());
-        short.filter_map(|lane| lane.stripe).collect()
+        let found = self.found_bad.iter().filter_map(|id| self.lanes.get(id));
+        let bad = found.filter(|it| it.bad_ranges().iter().any(|bad| bad.start < it.cut_idx()));
+        short.chain(bad).filter_map(|lane| lane.stripe).collect()
     }
 
     /// LOG-U7: marks a frame as damaged, because the data on the disk differs from what was written. Marks nothing if
@@ -170,15 +175,17 @@ impl Lanes {
             return None;
         }
         lane.forget(held.first_idx()..held.end_idx());
+        self.found_bad.insert(id);
         lane.stripe
     }
 
     /// Marks frames in a damaged part of the stream. Returns the stripe of each.
     pub(super) fn forget_positions(&mut self, positions: &Range<u64>) -> Vec<Option<u64>> {
         let mut stripes = Vec::new();
-        for lane in self.lanes.values_mut() {
+        for (id, lane) in &mut self.lanes {
             for held in lane.frames_at(positions) {
                 lane.forget(held.first_idx()..held.end_idx());
+                self.found_bad.insert(*id);
                 stripes.push(lane.stripe);
             }
         }
@@ -197,6 +204,7 @@ impl Lanes {
             &mut self.to_report,
             &mut self.disagreed,
             &mut self.told_bad,
+            &mut self.found_bad,
         ] {
             ids.retain(|id| lanes.contains_key(id));
         }
@@ -328,6 +336,16 @@ mod tests {
         assert!(lanes.short_stripes().is_empty());
         lanes.seal(1, 2);
         assert_eq!(lanes.short_stripes(), BTreeSet::from([5]));
+    }
+
+    #[test]
+    fn a_lane_is_short_until_its_damaged_record_is_repaired() {
+        let (mut lanes, frame) = lanes();
+        lanes.check(1, |lane| lane.cut(0, 1, frame.chain_after(), 7));
+        lanes.forget_positions(&(0..1));
+        assert_eq!(lanes.short_stripes(), BTreeSet::from([5]));
+        assert!(lanes.mended(&frame, 100));
+        assert!(lanes.short_stripes().is_empty());
     }
 
     #[test]
