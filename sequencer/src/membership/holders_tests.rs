@@ -160,6 +160,25 @@ fn a_unit_without_the_end_of_a_sealed_lane_is_no_holder() {
     assert_eq!(holders(&cluster, 0).all, [1, 2]);
 }
 
+/// LOG-U6: unit 3 has an older build, which names no short stripes.
+#[test]
+fn a_unit_without_any_frame_of_a_damaged_lane_is_no_holder() {
+    let mut cluster = written();
+    cluster.apply(Kind::SealLane(SealLane { lane: 1 }));
+    let hello = v1::UnitHello {
+        unit_id: 1,
+        bad_ranges: vec![v1::LaneRange {
+            lane: 1,
+            first_idx: 0,
+            end_idx: 1,
+        }],
+        ..v1::UnitHello::default()
+    };
+    cluster.holdings.hello(&cluster.order, &hello, 1, 0);
+    stamps(&mut cluster, 3, 4);
+    assert!(!holders(&cluster, 0).all.contains(&3));
+}
+
 /// LOG-U6: a unit reports no end of a lane if it has trimmed the lane, and also if it has no frame of it.
 #[test]
 fn a_unit_is_no_holder_while_it_reports_the_stripe_as_short() {

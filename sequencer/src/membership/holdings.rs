@@ -263,15 +263,17 @@ impl Holdings {
 
     /// Returns whether the unit has reported that it lacks records of the stripe. Its stamps may not show this (LOG-U6).
     pub(crate) fn is_short(&self, order: &Order, unit: u64, stripe: u64) -> bool {
-        // Older builds name no stripes, so the ends that they report of sealed lanes count too.
-        let ends_early = |(id, held): (&u64, &Held)| {
-            order.lanes.get(id).is_some_and(|lane| {
-                let is_kept = lane.sealed && lane.end_lsn > order.history.trim_lsn;
-                is_kept && lane.stripe == stripe && held.durable_idx < lane.length
-            })
-        };
         let known = self.units.get(&unit);
-        known.is_some_and(|it| it.short.contains(&stripe) || it.lanes.iter().any(ends_early))
+        // Older builds name no stripes, so the ends that they report of sealed lanes count too.
+        let is_reported = |id: &u64| known.is_some_and(|it| it.lanes.contains_key(id));
+        let is_damaged = |id: &u64| self.units.values().any(|it| it.lossy.contains_key(id));
+        let ends_early = order.lanes.iter().any(|(id, lane)| {
+            let is_kept = lane.sealed && lane.end_lsn > order.history.trim_lsn;
+            let lacks = is_kept && lane.stripe == stripe && self.lacks(unit, *id, lane.length);
+            // A unit does not report a lane whose records are all trimmed, although the order may still list it.
+            lacks && (is_reported(id) || is_damaged(id))
+        });
+        ends_early || known.is_some_and(|it| it.short.contains(&stripe))
     }
 
     /// Returns the newest cut that the unit has stamped (LOG-U6), from its last report.
