@@ -100,6 +100,11 @@ impl DevDirectory {
         (1..=64).take_while(is_there).last()
     }
 
+    /// Counts the sequencers once a unit exists. Before that, an interrupted first start may have made only some of them.
+    pub(crate) fn sequencers(&self) -> Option<u32> {
+        self.slots("unit").and(self.slots("sequencer"))
+    }
+
     pub(crate) fn log_path(&self) -> PathBuf {
         self.path.join("dev.log")
     }
@@ -206,4 +211,19 @@ fn default_path() -> Outcome<PathBuf> {
             "Give a directory: --dir DIR",
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::DevDirectory;
+
+    #[test]
+    fn sequencers_of_an_interrupted_start_do_not_count() {
+        let top = tempfile::tempdir().expect("a directory");
+        for (name, sequencers) in [("sequencer-1", None), ("unit-1", Some(1))] {
+            std::fs::create_dir(top.path().join(name)).expect("made");
+            let directory = DevDirectory::new(Some(top.path().into()));
+            assert!(directory.is_ok_and(|it| it.sequencers() == sequencers));
+        }
+    }
 }

@@ -200,7 +200,7 @@ impl Place {
         };
         // Further voters would elect their own leader, which halts the voter of a restored cluster.
         let sequencers = made.as_ref().map(|state| state.sequencers);
-        let sequencers = sequencers.or_else(|| directory.slots("sequencer"));
+        let sequencers = sequencers.or_else(|| directory.sequencers());
         let materializers = made.as_ref().map(|state| state.materializers);
         let kept = made.as_ref().and_then(|state| state.retention_seconds);
         Ok(Numbers {
