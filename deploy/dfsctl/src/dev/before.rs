@@ -1,5 +1,5 @@
 //! Records the content of a directory before a system is created there, so that a failed start leaves nothing behind.
-use super::directory::{DevDirectory, Running};
+use super::directory::{DevDirectory, Running, is_own};
 use dfs_cli::Outcome;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -33,7 +33,8 @@ impl Before {
         let Ok(Some(_held)) = directory.lock() else {
             return;
         };
-        for name in names(directory).unwrap_or_default().difference(before) {
+        let now = names(directory).unwrap_or_default();
+        for name in now.difference(before).filter(|name| is_own(name)) {
             let path = directory.path().join(name);
             // If a file cannot be removed, the next start reports it.
             let _ = match path.is_dir() {

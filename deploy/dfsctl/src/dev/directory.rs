@@ -3,6 +3,7 @@ use dfs_cli::profile::Profile;
 use dfs_cli::{Exit, Failure, Outcome};
 use dfs_env::given::{expanded, variable};
 use serde::{Deserialize, Serialize};
+use std::ffi::OsStr;
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -10,6 +11,24 @@ use std::path::{Path, PathBuf};
 
 const LOCK: &str = "LOCK";
 const STATE: &str = "dev.json";
+/// The entries that a system creates in its directory, except for those of roles.
+const OWN: [&str; 15] = [
+    LOCK,
+    STATE,
+    "ACCESS",
+    "IDENTITY",
+    "PROCESS",
+    "RESTORING",
+    "RUN",
+    "audit",
+    "backup-work",
+    "dev.json.new",
+    "dev.log",
+    "mirror-successor",
+    "mirror-work",
+    "security",
+    "stream-work",
+];
 
 /// The content of `dev.json`. It stays after a stop, because the numbers of the next start have to match it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -191,10 +210,40 @@ impl DevDirectory {
             .map_err(|e| Failure::local("write", &path, &e))
     }
 
-    /// Removes the directory with everything in it. The lock is removed last.
+    /// Removes the entries of the system, and the directory if it has no others.
     pub(crate) fn remove(&self, _held: Lock) -> Outcome {
-        fs::remove_dir_all(&self.path).map_err(|e| Failure::local("remove", &self.path, &e))
+        let remove = || -> io::Result<()> {
+            // The given path may lead through an entry that is removed.
+            let listed = fs::read_dir(self.path.canonicalize()?)?;
+            let mut entries = listed.collect::<io::Result<Vec<_>>>()?;
+            // The state and the lock come last, so that an interrupted reset can be repeated.
+            entries.sort_by_key(|it| (it.file_name() == LOCK, it.file_name() == STATE));
+            for entry in entries.iter().filter(|it| is_own(&it.file_name())) {
+                match entry.file_type()?.is_dir() {
+                    true => fs::remove_dir_all(entry.path())?,
+                    false => fs::remove_file(entry.path())?,
+                }
+            }
+            Ok(())
+        };
+        remove().map_err(|e| Failure::local("remove", &self.path, &e))?;
+        let _ = fs::remove_dir(&self.path); // only if it is empty
+        Ok(())
     }
+}
+
+/// Returns whether a system creates an entry with this name. The user may keep other files in the directory.
+pub(super) fn is_own(name: &OsStr) -> bool {
+    let name = name.to_str().unwrap_or_default();
+    // A crash can leave drafts with these marks.
+    let name = name
+        .trim_start_matches(".new-")
+        .trim_end_matches(".promoted");
+    let is_role = name.split_once('-').is_some_and(|(role, slot)| {
+        matches!(role, "materializer" | "replica" | "sequencer" | "unit")
+            && slot.parse::<u8>().is_ok()
+    });
+    is_role || OWN.contains(&name)
 }
 
 fn default_path() -> Outcome<PathBuf> {
@@ -216,6 +265,18 @@ fn default_path() -> Outcome<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::DevDirectory;
+
+    #[test]
+    fn a_reset_keeps_the_files_of_the_user() {
+        let top = tempfile::tempdir().expect("a directory");
+        for (name, stays) in [("src", true), ("unit-tests", true), ("unit-1", false)] {
+            std::fs::create_dir(top.path().join(name)).expect("made");
+            let directory = DevDirectory::new(Some(top.path().into()));
+            let removed = directory.and_then(|it| it.remove(it.lock()?.expect("free")));
+            assert!(removed.is_ok());
+            assert_eq!(top.path().join(name).exists(), stays);
+        }
+    }
 
     #[test]
     fn sequencers_of_an_interrupted_start_do_not_count() {
