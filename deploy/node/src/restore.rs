@@ -79,6 +79,8 @@ fn alone(mut config: NodeConfig, security: v1::Security) -> NodeConfig {
 
 fn begin(dir: &Path) -> Result<(), Refusal> {
     let what = dir.display().to_string();
+    // This precedes the checks, because `missing/../old` leads to an existing directory once `missing` is made.
+    dfs_env::make_private_directory(dir).map_err(|error| unreadable(&what, &error))?;
     let marker = dir.join(UNFINISHED);
     if marker.exists() {
         return Ok(());
@@ -90,7 +92,6 @@ fn begin(dir: &Path) -> Result<(), Refusal> {
         return Err(Refusal::new(Code::Exists, what, why).advice(advice));
     }
     let mark = || -> io::Result<()> {
-        dfs_env::make_private_directory(dir)?;
         File::create(&marker)?;
         File::open(dir)?.sync_all()?;
         File::open(dir.join(".."))?.sync_all()
@@ -124,4 +125,15 @@ fn not_started(dir: &Path, error: anyhow::Error) -> Refusal {
         let what = format!("cannot start a cluster in {}", dir.display());
         Refusal::new(Code::State, what, format!("{error:#}"))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_missing_parent_does_not_hide_existing_files() {
+        let top = tempfile::tempdir().expect("a directory");
+        std::fs::create_dir(top.path().join("old")).expect("made");
+        std::fs::write(top.path().join("old/file"), "").expect("written");
+        assert!(super::begin(&top.path().join("missing/../old")).is_err());
+    }
 }
