@@ -182,7 +182,8 @@ thread_local! {
 
 pub(crate) fn trusts_peers() -> bool {
     #[cfg(test)]
-    return TRUSTS_PEERS.get();
-    #[cfg(not(test))]
+    if TRUSTS_PEERS.get() {
+        return true;
+    }
     false
 }

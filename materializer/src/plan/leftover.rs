@@ -13,11 +13,8 @@ use dfs_wire::{Tag, v1};
 use std::collections::BTreeSet;
 
 /// The maximum number of directories that one record counts. This limits its fold step.
-#[cfg(not(test))]
-const COUNTED_AT_ONCE: u32 = 256;
-/// The number is small, so that other records come between these.
-#[cfg(test)]
-const COUNTED_AT_ONCE: u32 = 2;
+/// In tests it is small, so that other records come between these.
+const COUNTED_AT_ONCE: u32 = if cfg!(test) { 2 } else { 256 };
 
 /// The maximum number of files that one record releases. This limits its fold step, because each file may release
 /// extents.

@@ -101,10 +101,9 @@ fn changed(stage: &mut Stage<'_>, directory: Subdirectory, by: i64) -> Result<()
     if stage.is_overlay() {
         return Ok(());
     }
-    #[cfg(test)]
-    let is_early = crate::mutants::on(crate::mutants::Mutant::CountedTwice);
-    #[cfg(not(test))]
     let is_early = false;
+    #[cfg(test)]
+    let is_early = is_early || crate::mutants::on(crate::mutants::Mutant::CountedTwice);
     let is_added = match counting(&stage.read())? {
         None => false,
         Some(at) if at.pass() == Pass::Adding && !is_early => (tree, inode) <= (at.tree, at.inode),

@@ -22,11 +22,8 @@ use dfs_wire::{Code, Refusal, v1};
 use std::collections::BTreeMap;
 
 /// The most entries that one record counts. This limits its fold step.
-#[cfg(not(test))]
-const COUNTED_AT_ONCE: u32 = 512;
-/// The number is small, so that other records come between these.
-#[cfg(test)]
-const COUNTED_AT_ONCE: u32 = 3;
+/// In tests it is small, so that other records come between these.
+const COUNTED_AT_ONCE: u32 = if cfg!(test) { 3 } else { 512 };
 
 /// Returns the directory that must be counted before the draft can be checked. `what` names the request in refusals.
 pub(super) fn check(
