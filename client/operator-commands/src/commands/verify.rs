@@ -13,8 +13,9 @@ use serde_json::json;
 pub enum Args {
     /// Show the digest of the tree, or compute it again from the log
     #[command(
-        after_help = "The digest is a checksum of the whole tree. Equal trees have equal digests. The exit \
-        code is 13 if the state differs from what the log says. Computing a large state again needs a longer --timeout.
+        after_help = "The digest is a checksum of all changes up to an LSN, so replicas have the same one there. \
+        To compare the files of two trees, use dfsctl diff. \
+        The exit code is 13 if the state differs from what the log says. Computing a large state again needs a longer --timeout.
 
 Examples:
   dfsctl verify digest                 digest and LSN of the current state
