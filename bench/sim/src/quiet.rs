@@ -279,6 +279,7 @@ impl Processes {
     }
 
     /// Returns which unit does not have an extent of a file, although the extent's group has the unit.
+    /// A file that cannot be located is reported too.
     pub async fn lacking(&self, fs: &Fs, path: &str) -> Option<String> {
         repairs::member_without(&self.cluster, fs, path).await
     }

@@ -96,7 +96,10 @@ async fn wrong_copy(
 
 /// Looks into the units themselves. Returns which one lacks an extent of its group; `None`: all have what they should.
 pub(crate) async fn member_without(cluster: &Cluster, fs: &Fs, path: &str) -> Option<String> {
-    let stretches = fs.locate(&address(path), When::Head).await.ok()?;
+    let stretches = match fs.locate(&address(path), When::Head).await {
+        Ok(stretches) => stretches,
+        Err(refusal) => return Some(format!("/{path} cannot be located: {refusal}")),
+    };
     for Stretch { extent, group, .. } in stretches.value {
         let unit_ids = group.unwrap_or_default().unit_ids;
         for name in cluster.units() {

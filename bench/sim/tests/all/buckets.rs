@@ -66,7 +66,7 @@ async fn remove_half(processes: &Processes, fs: &Fs) {
 
 async fn assert_stored(processes: &Processes, fs: &Fs, files: impl Iterator<Item = usize>) {
     for path in files.map(|it| it.to_string()) {
-        // `lacking` ignores a file that it cannot find.
+        // `lacking` accepts a file without extents.
         assert_eq!(
             fs.locate(&at(&path), When::Head).await.unwrap().value.len(),
             1
@@ -77,6 +77,7 @@ async fn assert_stored(processes: &Processes, fs: &Fs, files: impl Iterator<Item
 
 async fn assert_other_half(processes: &Processes, fs: &Fs) {
     assert_stored(processes, fs, (1..FILES).step_by(2)).await;
+    assert!(processes.lacking(fs, "0").await.is_some(), "it is removed");
     assert_eq!(processes.deleted().len(), FILES / 2);
 }
 
