@@ -1,7 +1,7 @@
 //! Compares two answers of a process, and computes rates, latencies and queues of each of its roles. Pure.
 mod read;
 
-use dfs_wire::roles::RoleName;
+use dfs_wire::roles::{RoleName, ShardRole};
 use dfs_wire::v1;
 pub(crate) use read::Book;
 use read::Histogram;
@@ -121,7 +121,7 @@ fn state(now: &Book, role: &Role, id: &str) -> String {
     let own = [(role.label, id)];
     let state = now.state(&format!("dfs_{}_role", role.name.as_str()), &own);
     let leads = now.sum("dfs_materializer_leads_shard", &own) > 0.0;
-    match leads && state == "replica" {
+    match leads && state == ShardRole::Replica.as_str() {
         true => "leads a shard".to_owned(),
         false => state,
     }

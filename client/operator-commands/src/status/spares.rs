@@ -1,6 +1,7 @@
 //! Finds the materializers outside the replica set. They answer reads, but do not take over (FOLD-T0). Pure.
 use super::Seen;
 use super::gather::is_replaced;
+use dfs_wire::roles::ShardRole;
 use dfs_wire::v1;
 
 /// A materializer that is about to join is no spare, so there must be more of them than the setting allows.
@@ -9,7 +10,7 @@ pub(crate) fn all(seen: &Seen) -> Vec<u64> {
     let is_full = |it: &v1::Settings| (1..materializers.len()).contains(&(it.replicas as usize));
     let spares = materializers.iter().filter(|(member, answer)| {
         let sees_full_set = |it: &v1::MaterializerStatusAnswer| {
-            it.role == "replica" && it.settings.as_ref().is_some_and(is_full)
+            it.shard_role() == Some(ShardRole::Replica) && it.settings.as_ref().is_some_and(is_full)
         };
         !member.gone && member.replica_of.is_empty() && answer.as_ref().is_ok_and(sees_full_set)
     });
