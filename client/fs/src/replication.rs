@@ -83,7 +83,7 @@ pub struct StreamEnd {
 /// The parameters of a process that runs a stream.
 #[derive(Clone, Debug)]
 pub struct StreamOptions {
-    /// It must be that of [`v1::StreamSettings`] in the source: 0, unless the process is that of its primary.
+    /// Must equal `runner` in the source's [`v1::StreamSettings`]. It is 0 unless the source's primary runs the stream.
     pub runner: u64,
     /// The waiting changes of a cluster move to a temporary file in `dir` whenever they have so many bytes.
     pub memory_bytes: usize,
@@ -384,7 +384,7 @@ impl Stream {
         })
     }
 
-    /// `name` is that in the cluster in which the stream is opened.
+    /// Refuses a process that may not run the stream. `name` is the stream's name in the cluster in which it is opened.
     fn check_runner(&self, name: &str) -> Result<(), Refusal> {
         let source = self.end(Side::Source);
         let why = match source.settings.runner {

@@ -2,8 +2,8 @@
 //! that need a person.
 //!
 //! - `gather.rs`, `losses.rs`: ask the members; `problems.rs`, `repairs.rs`, `drains.rs`, `health.rs`: judge the answers (pure)
-//! - `members.rs`, `removed.rs`, `stripes.rs`, `history.rs`, `formats.rs`, `mirror.rs`, `shards.rs`, `slices.rs`, `spares.rs`:
-//!   parts of the screen
+//! - `members.rs`, `removed.rs`, `stripes.rs`, `history.rs`, `formats.rs`, `mirror.rs`, `shards.rs`, `slices.rs`, `spares.rs`,
+//!   `streams.rs`, `backups.rs`: parts of the screen
 //! - `json.rs`: the same in raw numbers
 mod backups;
 pub(crate) mod drains;

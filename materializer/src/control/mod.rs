@@ -12,6 +12,7 @@
 //! - `repairs.rs`: replaces the units that leave a group (FOLD-B9); `balancing.rs`: and those on full disks (FOLD-B12)
 //! - `replicas.rs`: who joins and leaves the replica set of a shard (FOLD-T0)
 //! - `sharding.rs`: which node leads which shard, and when shards are split and merged (FOLD-L8)
+//! - `slicing.rs`: where slices begin, and which materializers store slices and buckets (FOLD-D6, FOLD-H4)
 //! - `floor.rs`: how long the past is kept (FOLD-B3), and the expiry time (FOLD-C3)
 //! - `formats.rs`: switches on newer formats of records (FOLD-X6)
 pub(crate) mod balancing;

@@ -27,6 +27,7 @@
 //! - `read_leases.rs`: keeps changes of leased paths back
 //! - `compare.rs`: compares digests; `doubt.rs`: handles a difference
 //! - `pins.rs`: records what policies and schedules of pins do, and blocks writers for a pin
+//! - `convert.rs`: records that extents were moved or merged; `reap.rs`: removes garbage from the state
 //! - `snapshot.rs`: lets snapshots be taken and registered; `turn.rs`: the regular checks
 mod action;
 mod digests;

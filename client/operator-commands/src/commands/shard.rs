@@ -73,7 +73,7 @@ pub enum Args {
     /// automatically.
     #[command(after_help = "Examples:\n  dfsctl shard auto 10000\n  dfsctl shard auto off")]
     Auto {
-        /// The changes per second from which on a shard is split, or `off`
+        /// The number of changes per second at which a shard is split, or `off`
         #[arg(value_name = "CHANGES|off", value_parser = per_second)]
         per_s: u64,
     },

@@ -46,7 +46,7 @@ pub(crate) struct Running {
     /// The number of sequencer voters.
     #[serde(default = "one")]
     pub(crate) sequencers: u32,
-    /// The number of materializers. Each has the whole tree.
+    /// The number of materializers. Each serves the whole tree.
     #[serde(default = "one")]
     pub(crate) materializers: u32,
     /// How long the history stays readable; absent: an older build created the system.

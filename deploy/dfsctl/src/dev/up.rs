@@ -36,7 +36,7 @@ A second system at the same time needs its own profile (--profile NAME). This pr
         it with each other command, or set DFSCTL_PROFILE. Later starts of the system find it.
 
 With one or two log units, everything is stored once. With three or more, records and files are stored three \
-        times. Every materializer has the whole tree; one of them is the primary, and another takes over if \
+        times. Every materializer serves the whole tree; one of them is the primary, and another takes over if \
         it fails.
 
 Examples:
