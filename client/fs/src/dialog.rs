@@ -54,7 +54,13 @@ pub(crate) struct Dialog {
     pub(crate) grants: Grants,
     pending_retries: Arc<PendingRetries>,
     /// The streams by address. A stream that ended is replaced at the next request.
-    links: Mutex<BTreeMap<String, Arc<OnceCell<Link>>>>,
+    links: Mutex<BTreeMap<String, KnownLink>>,
+}
+
+/// A stream that is open, or that a request is opening.
+struct KnownLink {
+    cell: Arc<OnceCell<Link>>,
+    since: Instant,
 }
 
 impl Dialog {
@@ -169,12 +175,20 @@ impl Dialog {
 
     fn link_cell(&self, address: &str) -> Arc<OnceCell<Link>> {
         let mut links = self.links.lock();
-        let known = links.get(address);
-        if let Some(cell) = known.filter(|cell| !cell.get().is_some_and(Link::is_ended)) {
-            return cell.clone();
+        let is_usable = |known: &&KnownLink| match known.cell.get() {
+            Some(link) => !link.is_ended(),
+            // A mutation does not poll its silent attempt while it waits for the keeper, so the keeper must not wait for that.
+            None => self.env.now() - known.since < self.config.attempt_timeout,
+        };
+        if let Some(known) = links.get(address).filter(is_usable) {
+            return known.cell.clone();
         }
         let cell = Arc::<OnceCell<Link>>::default();
-        links.insert(address.to_owned(), cell.clone());
+        let known = KnownLink {
+            cell: cell.clone(),
+            since: self.env.now(),
+        };
+        links.insert(address.to_owned(), known);
         cell
     }
 

@@ -251,6 +251,23 @@ async fn the_late_refusal_of_an_earlier_attempt_does_not() {
     appended.unwrap();
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_attempt_that_hangs_while_it_connects_does_not_block_the_next_one() {
+    let cluster = Cluster::new();
+    let (fs, at) = (cluster.fs().await, log_path());
+    fs.session().await.unwrap();
+    // The stream ends after its request was dropped, so the next mutation opens the new one.
+    cluster.fates(&[Fate::Break]);
+    let mut dropped = Box::pin(fs.mkdir(&at, None, false));
+    assert!(futures::poll!(&mut dropped).is_pending());
+    cluster.env.sleep(Duration::from_millis(10)).await;
+    drop(dropped);
+    cluster.state.lock().next_connection_hangs = true;
+    fs.mkdir(&at, None, false).await.unwrap();
+    assert!(cluster.state.lock().fates.is_empty());
+    assert!(!cluster.state.lock().next_connection_hangs);
+}
+
 /// The session of this client exists, but the one under which the extents were stored has ended. Only the caller that
 /// has the bytes can store them again.
 #[tokio::test(start_paused = true)]

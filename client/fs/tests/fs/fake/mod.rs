@@ -70,6 +70,8 @@ pub(crate) struct State {
     pub(crate) mutating: usize,
     pub(crate) mutating_most: usize,
     pub(crate) mutation_takes_us: u64,
+    /// The next connection to a materializer never opens.
+    pub(crate) next_connection_hangs: bool,
     /// For whom each request was made.
     pub(crate) traces: Vec<Option<v1::TraceContext>>,
     /// Done before the first listing or look at an entry from now on.
@@ -145,6 +147,10 @@ impl Connector for Cluster {
     }
 
     async fn materializer(&self, at: &str) -> Result<Arc<dyn Materializer>, Refusal> {
+        let hangs = std::mem::take(&mut self.state.lock().next_connection_hangs);
+        if hangs {
+            std::future::pending::<()>().await;
+        }
         let index = usize::from(at == address(1));
         let (env, state) = (self.env.clone(), self.state.clone());
         Ok(Arc::new(Serving { env, state, index }))
