@@ -78,12 +78,13 @@ impl Fs {
     }
 
     /// Releases a file in the background, with retries, because a session can outlast an outage. The caller must never
-    /// hold the file again: a late retry would end that hold too. The retries end when the client is dropped.
+    /// hold the file again: a late retry would end that hold too. If the client is dropped, the first attempt is
+    /// still made, but no retry.
     pub fn release_later(&self, tree: u64, inode: u64) {
         if self.dry_run {
             return;
         }
-        // A clone of the client would keep its session and its locks after the caller has dropped it.
+        let mut client = Some(self.clone());
         let (session, only) = (self.shared.session.clone(), self.only_session);
         let env = self.env().clone();
         let request = v1::Mutate {
@@ -91,7 +92,12 @@ impl Fs {
             ..v1::Mutate::default()
         };
         self.env().spawn("release", async move {
-            for _ in 0..RELEASE_ATTEMPTS_MAX {
+            for attempt in 0..RELEASE_ATTEMPTS_MAX {
+                if attempt > 0 {
+                    // The clone keeps the session and its locks after the caller has dropped the client.
+                    drop(client.take());
+                    env.sleep(RELEASE_AGAIN_AFTER).await;
+                }
                 if only.is_some_and(|it| session.has_ended(it)) {
                     return;
                 }
@@ -99,7 +105,6 @@ impl Fs {
                 if released.err().is_none_or(|it| it.is_final()) {
                     return;
                 }
-                env.sleep(RELEASE_AGAIN_AFTER).await;
             }
             tracing::warn!(inode, "a file may be held until its session ends");
         });

@@ -48,3 +48,15 @@ async fn a_release_in_the_background_does_not_keep_a_dropped_client_alive() {
     cluster.env.sleep(outage).await;
     assert_eq!(cluster.state.lock().messages, messages);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_release_in_the_background_is_sent_even_if_the_client_is_dropped() {
+    let cluster = Cluster::new();
+    let fs = cluster.fs().await;
+    fs.session().await.unwrap();
+    let timeout = fs.config().timeout;
+    fs.release_later(MAIN_TREE, 100);
+    drop(fs);
+    cluster.env.sleep(timeout).await;
+    assert_eq!(cluster.state.lock().namespace.released, [100]);
+}
