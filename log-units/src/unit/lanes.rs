@@ -19,7 +19,7 @@ pub(crate) struct Lanes {
     to_report: BTreeSet<u64>,
     /// Lanes that were reported as damaged, and not yet as complete again.
     told_bad: BTreeSet<u64>,
-    /// Lanes in which a read has found damage since the start. It may be repaired by now.
+    /// Lanes in which a read has found damage since the start, until their last damaged frame is replaced.
     found_bad: BTreeSet<u64>,
     /// Lanes whose content has disagreed with a cut. This is logged for a person.
     disagreed: BTreeSet<u64>,
@@ -96,6 +96,9 @@ impl Lanes {
             return false;
         };
         let mended = lane.mended(frame, position);
+        if lane.bad_ranges().is_empty() {
+            self.found_bad.remove(&id);
+        }
         self.has_news(id);
         mended
     }
@@ -345,6 +348,7 @@ mod tests {
         lanes.forget_positions(&(0..1));
         assert_eq!(lanes.short_stripes(), BTreeSet::from([5]));
         assert!(lanes.mended(&frame, 100));
+        assert!(lanes.found_bad.is_empty());
         assert!(lanes.short_stripes().is_empty());
     }
 
