@@ -205,8 +205,11 @@ impl Store {
         let Some(bytes) = self.get(name, None).await? else {
             return Ok(());
         };
-        if self.put(name, vec![bytes]).await.is_err() {
-            return Ok(());
+        if let Err(error) = self.put(name, vec![bytes]).await {
+            return match is_refused(&error) {
+                true => Ok(()),
+                false => Err(self.failed("write", name, &error)),
+            };
         }
         let what = format!("cannot write to {}", self.target);
         let why =
@@ -338,6 +341,13 @@ fn directory(path: &LocalPath, if_missing: IfMissing) -> Result<Arc<dyn ObjectSt
 /// Keeps a name as a listing has returned it. `Path::from` would escape `~` and all but ASCII, and name another file.
 fn path_of(name: &str) -> Path {
     Path::parse(name).unwrap_or_else(|_| Path::from(name))
+}
+
+/// Returns whether a store has refused to replace a file. Credentials may allow only new files, and a full archive must
+/// open so that it can be pruned.
+fn is_refused(error: &Error) -> bool {
+    let code = failed(String::new(), error).code();
+    matches!(error, Error::AlreadyExists { .. }) || matches!(code, Code::Denied | Code::NoSpace)
 }
 
 fn failed(what: String, error: &Error) -> Refusal {
@@ -494,6 +504,8 @@ mod tests {
             };
             let refusal = failed(String::new(), &error);
             assert_eq!(refusal.code(), code);
+            let proves_nothing = matches!(name, "NoSuchBucket" | "SlowDown");
+            assert_eq!(is_refused(&error), !proves_nothing, "{name}");
             let end = format!("status: {name}: no");
             assert!(refusal.get().why.ends_with(&end), "{refusal}");
         }
