@@ -49,6 +49,18 @@ impl Mount {
         end_if_unused(state, ino);
     }
 
+    /// Ends the hold of a `create` that has failed. If the file is open, its last `close` does so.
+    pub(super) fn release_unopened(&self, ino: u64) {
+        self.with(|state| {
+            let file = state.files.entry(ino).or_default();
+            file.is_releasing = true;
+            match file.handles {
+                0 => self.let_go_later(state, ino),
+                _ => state.unnoted.push(ino),
+            }
+        });
+    }
+
     /// A group takes the slots of the session before later changes do, so the next group cannot grow without a limit.
     pub(crate) async fn keep_letting_go(self: Arc<Self>) {
         loop {

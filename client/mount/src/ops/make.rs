@@ -47,6 +47,7 @@ impl Mount {
         let (at, address) = (making.at.clone(), self.address_to_change(&making.at)?);
         let (parent, owners) = (self.entry(at.parent).await?, self.owners());
         let is_directory = matches!(new, New::Directory);
+        let is_held = matches!(new, New::HeldFile);
         let mut attr = v1::Attr {
             mode: making.mode & 0o7777,
             uid: owners.user.meant(making.owner.uid),
@@ -91,6 +92,9 @@ impl Mount {
             self.found_after(at, &address, made.lsn).await
         };
         let (found, _) = futures::join!(finding, fetching);
+        if is_held && found.is_err() {
+            self.release_unopened(made.inode);
+        }
         Ok((found?, made.entries))
     }
 
@@ -165,16 +169,22 @@ impl Mount {
             return Err(Errno::ESTALE);
         }
         let file = Address::of_entry(self.tree(), &entry);
-        let held = Use::of(flags).hold(&self.fs, &file).await?;
+        let held = Use::of(flags).hold(&self.fs, &file).await;
+        if held.as_ref().is_err_and(|it| *it == Errno::EIO) {
+            self.release_unopened(entry.inode); // an unanswered hold may have taken effect
+        }
+        let held = held?;
+        let release = |_: &Errno| self.release_unopened(entry.inode);
         let mut lsn = held.lsn;
         if flags & libc::O_TRUNC != 0 && !is_call_abandoned() {
             let cut = self
                 .before_writes(entry.inode, Box::pin(self.fs.truncate(&file, 0)))
                 .await;
-            lsn = cut.map_err(errno_of_bytes)?.lsn;
+            lsn = cut.map_err(errno_of_bytes).inspect_err(release)?.lsn;
         }
         self.changed(entry.inode, lsn);
-        let found = self.found_after(at, &file, lsn).await?;
+        let found = self.found_after(at, &file, lsn).await;
+        let found = found.inspect_err(release)?;
         let lsn = entry.lsn;
         Ok((Found { lsn, ..found }, held.entries))
     }
