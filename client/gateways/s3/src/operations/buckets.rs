@@ -16,6 +16,8 @@ use std::sync::Arc;
 
 /// The buckets in one answer, as in S3.
 const BUCKETS_MAX: i32 = 10_000;
+/// The directory in [`HIDDEN`] that has the uploads.
+const UPLOADS: &str = "uploads";
 
 fn not_empty() -> S3Error {
     let message = "The bucket has objects or versions, or entries that only `dfsctl ls` shows.";
@@ -158,7 +160,16 @@ impl Visit {
             _ => {}
         }
         let page = fs.list(&at, self.when(), b"", 2).await.map_err(refused)?;
-        let is_empty = page.entries.iter().all(|it| it.name == HIDDEN);
+        if page.entries.iter().any(|it| it.name != HIDDEN) {
+            return Err(not_empty());
+        }
+        let hidden = at.join(HIDDEN).map_err(refused)?;
+        let is_empty = match fs.list(&hidden, self.when(), b"", 2).await {
+            Ok(page) => page.entries.iter().all(|it| it.name == UPLOADS),
+            // Only the owner of the bucket may list it, and it ends with the last upload.
+            Err(refusal) if matches!(refusal.code(), Code::Denied | Code::NotFound) => true,
+            Err(refusal) => return Err(refused(refusal)),
+        };
         is_empty.then_some(()).ok_or_else(not_empty)
     }
 

@@ -50,11 +50,14 @@ fn uploads_end_only_with_their_bucket() {
     s3.ok("POST /my-bucket/pending?uploads=", "");
     system.steps("ln -s nowhere /my-bucket/link");
     assert_eq!(s3.ask("DELETE /my-bucket").error(), "409 BucketNotEmpty");
+    system.steps("rm /my-bucket/link");
+    system.steps("ln -s nowhere /my-bucket/.s3/link");
+    assert_eq!(s3.ask("DELETE /my-bucket").error(), "409 BucketNotEmpty");
     assert!(
         s3.ok("GET /my-bucket?uploads=", "")
             .text()
             .contains("pending")
     );
-    system.steps("rm /my-bucket/link");
+    system.steps("rm /my-bucket/.s3/link");
     s3.ok("DELETE /my-bucket", "");
 }
