@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use super::journal::step_of;
 use super::slots::Slot;
 use super::{Fate, Fresh, Grant, Opened, Sent, Session, Slots};
+use crate::acting::act_for;
 use crate::dialog::{Dialog, Failed, Pauses, Retried, Route, asks_again, kind_of, silent};
 use crate::entry::Committed;
 
@@ -69,12 +70,18 @@ impl Session {
             if let Some(session) = only.filter(|only| *only != grant.session) {
                 return Err(ended(what, session));
             }
+            let is_lock = sets_lock(&op);
+            if is_lock && grant.session != 0 && !grant.slots.unanswered_locks().is_empty() {
+                act_for(None, Box::pin(self.settle_locks(&grant, deadline))).await?;
+            }
             let mut mutation = self.begin(&grant, op, deadline).await?;
+            mutation.slot.has_unanswered_lock = is_lock;
             let (session, slot, seq) = (grant.session, mutation.slot.slot, mutation.slot.seq);
             if let Some((journal, step)) = &noted {
                 journal.sending(Sent { session, slot, seq }, step);
             }
             let outcome = mutation.run(self, grant).await;
+            mutation.slot.has_unanswered_lock &= matches!(outcome, Outcome::Unknown(_));
             if let Some((journal, _)) = &noted {
                 journal.answered(Sent { session, slot, seq }, outcome.fate());
             }
@@ -103,15 +110,12 @@ impl Session {
     /// one. Otherwise its refusal is recorded in the slot, so that earlier attempts can no longer take effect (FOLD-S3).
     pub(crate) async fn fate_of(&self, sent: Sent) -> Result<Fate, Refusal> {
         let deadline = self.dialog.deadline();
-        let mut grant = match self.grant(deadline).await {
+        let grant = match self.grant(deadline).await {
             Ok(grant) if grant.session == sent.session => grant,
             Err(refusal) if !self.has_ended(sent.session) => return Err(refusal),
             _ => return Ok(Fate::Unknown),
         };
-        grant.slots = Slots::of(sent.slot..sent.slot + 1, sent.seq.saturating_sub(1));
-        let empty = Op::Mutate(Box::default());
-        let mut mutation = self.begin(&grant, empty, deadline).await?;
-        mutation.attempt = ATTEMPTS_OF_SUCCESSOR;
+        let mut mutation = self.begin_empty(&grant, sent, deadline).await?;
         match mutation.run(self, grant).await {
             Outcome::Refused(refusal) if asks_again(refusal.code()) => Err(refusal),
             // These answers may not come from the slot.
@@ -119,6 +123,44 @@ impl Session {
             Outcome::SessionGone(..) => Ok(Fate::Unknown),
             outcome => Ok(outcome.fate()),
         }
+    }
+
+    /// Does the same for locks and unlocks that got no answer. Slots have no common order, so they could otherwise take
+    /// effect after a later one (FOLD-N6).
+    async fn settle_locks(&self, grant: &Grant, deadline: Instant) -> Result<(), Refusal> {
+        let mut last_attempt = grant.slots.settling.lock().await;
+        let session = grant.session;
+        for (slot, seq) in grant.slots.unanswered_locks() {
+            let sent = Sent { session, slot, seq };
+            let mut mutation = self.begin_empty(grant, sent, deadline).await?;
+            mutation.attempt = mutation.attempt.max(*last_attempt);
+            let outcome = mutation.run(self, grant.clone()).await;
+            *last_attempt = mutation.attempt;
+            if let Outcome::Refused(why) | Outcome::Unknown(why) = outcome {
+                if asks_again(why.code()) {
+                    return Err(why);
+                }
+                if may_precede_slot(why.code()) {
+                    continue; // the request of the caller reports this fault
+                }
+            }
+            grant.slots.note_settled(slot, seq);
+        }
+        Ok(())
+    }
+
+    async fn begin_empty(
+        &self,
+        grant: &Grant,
+        sent: Sent,
+        deadline: Instant,
+    ) -> Result<Mutation, Refusal> {
+        let mut grant = grant.clone();
+        grant.slots = Slots::of(sent.slot..sent.slot + 1, sent.seq.saturating_sub(1));
+        let empty = Op::Mutate(Box::default());
+        let mut mutation = self.begin(&grant, empty, deadline).await?;
+        mutation.attempt = ATTEMPTS_OF_SUCCESSOR;
+        Ok(mutation)
     }
 
     async fn begin(&self, grant: &Grant, op: Op, deadline: Instant) -> Result<Mutation, Refusal> {
@@ -417,6 +459,10 @@ impl Mutation {
             undo_outcome: done.undo_outcome(),
         })
     }
+}
+
+fn sets_lock(op: &Op) -> bool {
+    matches!(op, Op::Mutate(it) if matches!(it.op, Some(v1::mutate::Op::SetLock(_))))
 }
 
 /// Returns whether the refusal came before the request was read, from the server at that address. A retry does not

@@ -1,5 +1,6 @@
 //! The slots of a session limit the number of mutations in flight. Each slot has its own sequence.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -10,6 +11,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 pub(crate) struct Slots {
     free: Mutex<Vec<Free>>,
     permits: Arc<Semaphore>,
+    /// The `seq` of the last lock or unlock in each slot that has ended without an answer.
+    unanswered_locks: Mutex<BTreeMap<u32, u64>>,
+    /// The number of the last attempt to settle one of them. One caller does this at a time.
+    pub(super) settling: tokio::sync::Mutex<u32>,
 }
 
 struct Free {
@@ -22,6 +27,8 @@ pub(crate) struct Slot {
     slots: Arc<Slots>,
     pub(crate) slot: u32,
     pub(crate) seq: u64,
+    /// Its mutation is a lock or an unlock that may still take effect.
+    pub(super) has_unanswered_lock: bool,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -40,7 +47,20 @@ impl Slots {
         Arc::new(Slots {
             permits: Arc::new(Semaphore::new(free.len())),
             free: Mutex::new(free),
+            unanswered_locks: Mutex::default(),
+            settling: tokio::sync::Mutex::default(),
         })
+    }
+
+    pub(super) fn unanswered_locks(&self) -> BTreeMap<u32, u64> {
+        self.unanswered_locks.lock().clone()
+    }
+
+    pub(super) fn note_settled(&self, slot: u32, seq: u64) {
+        let mut unanswered = self.unanswered_locks.lock();
+        if unanswered.get(&slot) == Some(&seq) {
+            unanswered.remove(&slot);
+        }
     }
 
     pub(crate) async fn take(self: &Arc<Slots>) -> Result<Slot, Refusal> {
@@ -57,6 +77,7 @@ impl Slots {
             slots,
             slot,
             seq: last_seq + 1,
+            has_unanswered_lock: false,
             _permit: permit,
         })
     }
@@ -64,6 +85,10 @@ impl Slots {
 
 impl Drop for Slot {
     fn drop(&mut self) {
+        if self.has_unanswered_lock {
+            let mut unanswered = self.slots.unanswered_locks.lock();
+            unanswered.insert(self.slot, self.seq);
+        }
         // Frees the slot before the permit, so that the next owner of the permit finds a slot.
         let free = Free {
             slot: self.slot,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use dfs_fs::{Address, AppendOptions, Code, Fs, FsConfig, Refusal, When, WriteOptions, source_of};
+use dfs_wire::v1::{FileLock, LockMode};
 use futures::future::join_all;
 
 use crate::fake::{Chance, Cluster, Fate, LEASE_US};
@@ -518,4 +519,30 @@ async fn a_patient_read_goes_elsewhere_too() {
         }
         assert!(fs.env().now() - begun < Duration::from_secs(4));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_delayed_lock_does_not_take_effect_after_its_unlock() {
+    let cluster = Cluster::new();
+    let config = FsConfig {
+        timeout: Duration::from_secs(1),
+        ..FsConfig::default()
+    };
+    let (fs, at) = (cluster.fs_with(config).await, log_path());
+    make_log(&fs).await;
+    let inode = fs.stat(&at, When::Head).await.unwrap().value.inode;
+    let lock = FileLock {
+        mode: LockMode::Exclusive as i32,
+        end: u64::MAX,
+        ..FileLock::default()
+    };
+    // The unlock can reuse the slot of only one of them.
+    cluster.fates(&[Fate::Delay(5000), Fate::Delay(5000)]);
+    for locked in join_all([fs.try_lock(&at, lock), fs.try_lock(&at, lock)]).await {
+        assert_eq!(locked.unwrap_err().code(), Code::TimedOut);
+    }
+    fs.unlock(at.tree(), inode, lock).await.unwrap();
+    let mutations = cluster.state.lock().namespace.mutations;
+    cluster.env.sleep(Duration::from_secs(10)).await;
+    assert_eq!(cluster.state.lock().namespace.mutations, mutations);
 }

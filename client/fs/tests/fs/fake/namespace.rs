@@ -233,7 +233,7 @@ impl Namespace {
             Op::Append(append) => self.append(append)?,
             Op::Copy(copy) => self.copy_file(copy)?,
             Op::Release(release) => self.release(release),
-            Op::ChangeAccess(_) => {
+            Op::ChangeAccess(_) | Op::SetLock(_) => {
                 self.lsn += 1;
                 v1::Done::default()
             }
