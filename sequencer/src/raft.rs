@@ -89,7 +89,6 @@ pub(crate) async fn start(
     check_whole(&journal, &machine)?;
     new_group::continue_without(&*disk, &mut journal, &machine, &mut identity, settings).await?;
     let formats = Formats::new(identity.clone(), disk);
-    let standing = Standing::new(&identity, formats, board, journal.clone(), settings)?;
     let voters = match journal.membership() {
         Some(membership) => membership.voter_ids().collect(),
         None => machine.voters(),
@@ -102,6 +101,7 @@ pub(crate) async fn start(
             "the journal ends before the snapshot: its last part is missing",
         ));
     }
+    let standing = Standing::new(&identity, formats, board, journal.clone(), settings, voters)?;
     let timeouts = Timeouts::new(settings.slowest_fsync);
     let peers = Peers::new(env.clone(), connector, standing.clone(), timeouts);
     let group = Group::new(

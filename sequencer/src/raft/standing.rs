@@ -15,7 +15,7 @@ use dfs_wire::format::FORMAT;
 use dfs_wire::frame::crc32c;
 use dfs_wire::{Code, Refusal, v1};
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -34,6 +34,8 @@ pub(crate) struct Standing {
     /// The cluster in which this voter got its seat; empty if it founded its cluster.
     joined: Vec<u8>,
     founding_digest: u64,
+    /// The voters that the directory named when this voter was started; empty for a new directory.
+    began_with: BTreeSet<u64>,
     /// Entries below this one were in the journal when this voter was started.
     pub(crate) began_at: u64,
     /// The address of this voter.
@@ -97,12 +99,14 @@ impl Standing {
         board: Arc<Board>,
         journal: Journal,
         settings: &SequencerConfig,
+        began_with: BTreeSet<u64>,
     ) -> io::Result<Arc<Standing>> {
         let standing = Arc::new(Standing {
             voter: identity.voter,
             nonce: identity.nonce()?,
             joined: identity.cluster_id()?,
             founding_digest: digest(&settings.voters),
+            began_with,
             began_at: journal.next_index(),
             address: settings.own_address().cloned().unwrap_or_default(),
             places: Arc::new(VoterAddresses::new(settings)),
@@ -218,12 +222,22 @@ impl Standing {
         // by then. If one voter knows the directory of the other, they have met before.
         let met = seat.as_ref().is_some_and(|seat| *seat == head.nonce)
             || (!head.to_nonce.is_empty() && head.to_nonce == self.nonce);
+        // A voter that joins always names its cluster, and a founder is in the membership or has a seat.
+        let is_stranger = head.cluster_id.is_empty()
+            && seat.is_none()
+            && !self.began_with.is_empty()
+            && !self.began_with.contains(&head.from);
         if head.to != self.voter {
             mismatch("the message is for another voter")
         } else if both_founded && cluster_id != head.cluster_id {
             mismatch("it is a voter of another cluster")
         } else if !both_founded && !met && head.founding_digest != self.founding_digest {
             mismatch("its configuration lists other sequencers")
+        } else if is_stranger && !met {
+            mismatch(
+                "the cluster exists already: start each new sequencer with another, empty data directory and \
+                 join = true",
+            )
         } else if seat.as_ref().is_some_and(Vec::is_empty) {
             Some((Code::Denied, "it was permanently removed from the group"))
         } else if seat.is_some_and(|seat| seat != head.nonce) {

@@ -131,6 +131,23 @@ fn committed_entries_are_not_overwritten_and_the_group_can_go_on_from_them() {
     }
 }
 
+/// A single voter, as after a salvage, gets a list with two new ones that do not join.
+#[test]
+fn new_founders_do_not_halt_an_existing_group() {
+    SimWorld::run(1, |world| async move {
+        let (env, mesh) = (world.node("judge"), Mesh::empty(&world));
+        mesh.start_alone().await;
+        load(&mesh, &env, &[1], 3).await;
+        mesh.power_loss(1);
+        for voter in [2, 3, 1] {
+            mesh.start_voter(voter).await;
+            env.sleep(Duration::from_secs(5)).await;
+        }
+        assert_eq!(halted(&mesh, 1).await, "");
+        load(&mesh, &env, &[1], 6).await;
+    });
+}
+
 async fn go_on_from(world: &SimWorld, mesh: &Mesh, env: &Env, whole: u64, last: u64) {
     let files = disk(world, whole).open_disk();
     let ask = async |names: String| {

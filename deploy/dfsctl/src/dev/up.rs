@@ -198,7 +198,7 @@ impl Place {
         let number = |name, asked: Option<u32>, has: Option<u32>| {
             Ok::<_, Failure>(as_made(directory, name, asked, has)?.unwrap_or(1))
         };
-        // Further voters would elect their own leader, which halts the voter of a restored cluster.
+        // The voter of a restored cluster refuses further voters that do not join.
         let sequencers = made.as_ref().map(|state| state.sequencers);
         let sequencers = sequencers.or_else(|| directory.sequencers());
         let materializers = made.as_ref().map(|state| state.materializers);
