@@ -15,6 +15,7 @@ mod sink;
 mod tests;
 
 pub use actor::{CLAIMED, address_of, proof_name, verified_actor};
+pub use files::is_own_file;
 pub(crate) use sink::{Sink, read_page};
 pub use sink::{flush, start};
 

@@ -8,6 +8,7 @@ use dfs_env::Env;
 use dfs_fs::{Fs, FsConfig};
 use dfs_log::SharedLog;
 use dfs_materializer::MaterializerRole;
+use dfs_node::entries::BACKUP_DIR;
 use dfs_node::process::Node;
 use dfs_rpc::roles::Connector;
 use dfs_wire::{Code, Refusal, v1};
@@ -23,14 +24,12 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 const OPEN_EVERY: Duration = Duration::from_secs(2);
 /// The time in which the primary must have stored a snapshot.
 const SNAPSHOT_WITHIN: Duration = Duration::from_secs(3600);
-/// The directory for states, in the data directory of the process.
-const WORK_DIR: &str = "backup-work";
 
 /// Archives for as long as the future is polled. It does nothing unless this process has the primary, and the cluster
 /// has a schedule.
 pub fn serve(node: &Node) -> LocalBoxFuture<'_, ()> {
     Box::pin(async move {
-        let (env, work_dir) = (node.env(), node.roles().dir().join(WORK_DIR));
+        let (env, work_dir) = (node.env(), node.roles().dir().join(BACKUP_DIR));
         let left = work_dir.clone();
         env.blocking(move || archiver::remove(&left)).await;
         loop {

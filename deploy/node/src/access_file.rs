@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The file has an encoded `v1::Access`, and then its CRC32C, little-endian. Only clusters with a table have it.
-const NAME: &str = "ACCESS";
+pub(crate) const NAME: &str = "ACCESS";
 /// The pause after a write has failed, for example on a full disk.
 const RETRY_EVERY: Duration = Duration::from_secs(1);
 

@@ -1,6 +1,7 @@
 //! The directory of a process, with its lock, its identity, and the directories of its roles.
 use crate::config::{NodeConfig, RoleName};
 use crate::encryption::{locked, open_vault};
+use crate::entries::LOCK;
 use crate::restore::check_finished;
 use anyhow::{Context, bail};
 use bytes::Bytes;
@@ -16,7 +17,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-const IDENTITY: &str = "IDENTITY";
+pub(crate) const IDENTITY: &str = "IDENTITY";
 const FORMAT: u32 = 1;
 /// The format after the first start with a master key. Builds that cannot decrypt refuse it.
 const ENCRYPTED_FORMAT: u32 = 2;
@@ -299,7 +300,7 @@ pub(crate) async fn make_identity(env: &Env, disk: &dyn Disk, cluster_id: &[u8])
 
 /// Takes an flock on DIR/LOCK. The kernel releases it when the process ends for any reason.
 fn take_lock(root: &Path) -> anyhow::Result<File> {
-    let path = root.join("LOCK");
+    let path = root.join(LOCK);
     let file = File::options().create(true).append(true).open(&path)?;
     flock(&file, FlockOperation::NonBlockingLockExclusive)
         .with_context(|| format!("another process uses {}", root.display()))?;
@@ -358,7 +359,7 @@ pub(crate) fn is_empty(dir: &Path) -> std::io::Result<bool> {
     };
     for entry in entries {
         let entry = entry?;
-        let is_lock = entry.file_name() == "LOCK";
+        let is_lock = entry.file_name() == LOCK;
         if !is_lock && (!entry.file_type()?.is_dir() || !is_empty(&entry.path())?) {
             return Ok(false);
         }

@@ -2,6 +2,7 @@
 //!
 //! - [`config`]: the configuration of a process
 //! - [`directory`]: the lock and the identity of a process
+//! - [`entries`]: names and removes the files of a process
 //! - `access_file`: the table of users that a process starts with
 //! - `certificate`: gives the process its certificate before its port serves
 //! - `encryption`: checks and rotates the master key of a process
@@ -21,6 +22,7 @@ mod certificate;
 pub mod config;
 pub mod directory;
 mod encryption;
+pub mod entries;
 mod followed;
 mod http;
 pub mod metrics;

@@ -18,7 +18,7 @@ use crate::offline::unreadable;
 use crate::process::Node;
 
 /// An empty file. It is the first one in the directory, and is removed when the restored cluster has served.
-const UNFINISHED: &str = "RESTORING";
+pub(crate) const UNFINISHED: &str = "RESTORING";
 
 /// Restores into `config.dir`, which must be missing or empty, or have an unfinished restore of the same state. The
 /// units, the voters, the encryption and an external CA of `config` count; its addresses and roles do not.

@@ -11,6 +11,7 @@ mod unit;
 use crate::config::{NodeConfig, RoleName};
 use crate::directory::Directory;
 use crate::encryption::ProcessKeys;
+use crate::entries::AUDIT_DIR;
 use anyhow::Context;
 use dfs_env::{Env, Task};
 /// For callers that keep folded state in another store than the disk.
@@ -89,7 +90,7 @@ impl RoleSet {
     async fn begin(mut place: Place) -> anyhow::Result<RoleSet> {
         let gate = place.shared.read().gate.clone();
         if let Some(gate) = gate {
-            dfs_rpc::audit::start(&place.env, &gate, place.config.dir.join("audit")).await;
+            dfs_rpc::audit::start(&place.env, &gate, place.config.dir.join(AUDIT_DIR)).await;
         }
         let voters = open_voters(&place).await?;
         // Supervision begins here, because the process joins through its own sequencer, whose disk may fail in the

@@ -27,7 +27,7 @@ const AFTER_REFUSAL: Backoff = Backoff {
 /// An attempt reports a target that is silent for this time, and waits on.
 const SILENT_AFTER: Duration = Duration::from_secs(5);
 /// The directory for waiting changes, in the data directory of the process.
-const WORK_DIR: &str = "stream-work";
+pub(crate) const WORK_DIR: &str = "stream-work";
 /// The name in the records of a stream, unless it signs in.
 const ACTOR: &str = "stream";
 

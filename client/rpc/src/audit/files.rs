@@ -117,14 +117,22 @@ pub(super) fn name(kind: AuditKind, number: u64) -> String {
     format!("{}{number:06}.jsonl", prefix(kind))
 }
 
+fn number_of(kind: AuditKind, file: &str) -> Option<u64> {
+    let digits = file.strip_prefix(prefix(kind))?;
+    let number: u64 = digits.strip_suffix(".jsonl")?.parse().ok()?;
+    (name(kind, number) == file).then_some(number)
+}
+
+/// Returns whether the stream writes a file with this name.
+pub fn is_own_file(file: &str) -> bool {
+    let kinds = [AuditKind::Refused, AuditKind::Read, AuditKind::Cluster];
+    kinds.iter().any(|kind| number_of(*kind, file).is_some())
+}
+
 /// Returns the numbers of the files, the oldest first.
 pub(super) async fn numbers(disk: &dyn Disk, kind: AuditKind) -> io::Result<Vec<u64>> {
     let listed = disk.list().await?;
-    let found = listed.iter().filter_map(|file| {
-        let digits = file.name.strip_prefix(prefix(kind))?;
-        let number: u64 = digits.strip_suffix(".jsonl")?.parse().ok()?;
-        (name(kind, number) == file.name).then_some(number)
-    });
+    let found = listed.iter().filter_map(|file| number_of(kind, &file.name));
     let mut found: Vec<u64> = found.collect();
     found.sort_unstable();
     Ok(found)

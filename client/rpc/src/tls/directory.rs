@@ -23,6 +23,8 @@ const ADDRESS: &str = "address";
 const USED_TOKENS: &str = "used-tokens";
 /// The key with which the process is joining.
 const JOINING_KEY: &str = "joining-key.pem";
+/// Ends the name of a file while it is written. No file of a user has such a name.
+const DRAFT: &str = ".dfs-draft";
 
 /// The keys and certificates of a member. A text is empty if the member lacks it.
 #[derive(Clone, Default)]
@@ -61,7 +63,7 @@ pub(super) fn unusable(path: &Path, error: &io::Error) -> Refusal {
 /// Replaces a file durably and in one step. Only its owner can read it.
 pub fn write_private(path: &Path, text: &str) -> io::Result<()> {
     let mut draft = path.as_os_str().to_owned();
-    draft.push(".dfs-draft"); // no file of a user has this name
+    draft.push(DRAFT);
     let _ = fs::remove_file(&draft); // a crash may have left one
     let mut options = File::options();
     let mut file = options
@@ -84,10 +86,13 @@ fn sync_parent(path: &Path) -> io::Result<()> {
 }
 
 impl SecurityDirectory {
+    /// The name of the directory in the data directory.
+    pub const NAME: &str = "security";
+
     /// `data` is the data directory of a process. Nothing is created before it is needed.
     pub fn of(data: &Path) -> SecurityDirectory {
         SecurityDirectory {
-            path: data.join("security"),
+            path: data.join(Self::NAME),
             writing: Mutex::default(),
         }
     }
@@ -99,6 +104,26 @@ impl SecurityDirectory {
             certificate: Some(self.path.join(MEMBER)),
             key: None,
         }
+    }
+
+    /// Returns the existing files that a member has written. Without a secret there are none, because a `ca.pem` may
+    /// be the user's. The secret comes last, so that an interrupted removal can be repeated.
+    pub fn own_files(&self) -> Vec<PathBuf> {
+        let is_member = self.path.join(SECRET).is_file();
+        [
+            MEMBER,
+            CA,
+            CA_KEY,
+            ID,
+            ADDRESS,
+            USED_TOKENS,
+            JOINING_KEY,
+            SECRET,
+        ]
+        .into_iter()
+        .flat_map(|name| [DRAFT, ""].map(|end| self.path.join(format!("{name}{end}"))))
+        .filter(|path| is_member && path.is_file())
+        .collect()
     }
 
     /// Returns the address of the process.

@@ -1,23 +1,38 @@
 //! Records the content of a directory before a system is created there, so that a failed start leaves nothing behind.
-use super::directory::{DevDirectory, Running, is_own};
-use dfs_cli::Outcome;
-use std::collections::BTreeSet;
+use super::directory::{CLAIM, DevDirectory, Running};
+use dfs_cli::{Exit, Failure, Outcome};
 use std::ffi::OsString;
-use std::{fs, io};
+use std::fs;
 
 pub(super) struct Before {
     /// `None` if there already was a system, or if the directory cannot be listed. Then no file counts as new.
-    names: Option<BTreeSet<OsString>>,
+    names: Option<Vec<OsString>>,
     existed: bool,
 }
 
 impl Before {
+    /// Makes the directory and lists it.
     pub(super) fn look(directory: &DevDirectory) -> Outcome<Before> {
-        let made = directory.state()?.is_some();
-        Ok(Before {
-            names: (!made).then(|| names(directory)).flatten(),
-            existed: directory.path().exists(),
-        })
+        let existed = directory.path().exists();
+        // This precedes the checks, because `missing/../old` leads to an existing directory once `missing` is made.
+        // The start reports an error.
+        let _ = dfs_env::make_private_directory(directory.path());
+        let is_new = directory.state()?.is_none();
+        let names = directory.names().ok().filter(|_| is_new);
+        Ok(Before { names, existed })
+    }
+
+    /// Fails if the log of a new system would replace a file of the user.
+    pub(super) fn check_log(&self, directory: &DevDirectory) -> Outcome {
+        let log = directory.log_path();
+        let has_log = fs::metadata(&log).is_ok_and(|found| found.len() > 0);
+        if self.names.is_none() || !has_log || directory.path().join(CLAIM).exists() {
+            return Ok(());
+        }
+        let what = format!("cannot start a system in {}", directory.path().display());
+        let why = format!("its log would replace {}", log.display());
+        let advice = "Rename that file, or choose another --dir";
+        Err(Failure::new(Exit::State, what, why, advice))
     }
 
     /// Removes the new files. Does nothing if another process serves the directory now, or if the system has served
@@ -30,47 +45,35 @@ impl Before {
         let Some(before) = self.names.as_ref().filter(|_| directory.path().exists()) else {
             return;
         };
-        let Ok(Some(_held)) = directory.lock() else {
+        let Ok(Some(held)) = directory.lock() else {
             return;
         };
-        let now = names(directory).unwrap_or_default();
-        for name in now.difference(before).filter(|name| is_own(name)) {
-            let path = directory.path().join(name);
-            // If a file cannot be removed, the next start reports it.
-            let _ = match path.is_dir() {
-                true => fs::remove_dir_all(path),
-                false => fs::remove_file(path),
-            };
-        }
+        // If a file cannot be removed, the next start reports it.
+        let _ = directory.remove_except(before, &held);
         if !self.existed {
             let _ = fs::remove_dir(directory.path());
         }
     }
 }
 
-fn names(directory: &DevDirectory) -> Option<BTreeSet<OsString>> {
-    match fs::read_dir(directory.path()) {
-        Ok(entries) => entries.map(|entry| Some(entry.ok()?.file_name())).collect(),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            // `missing/../old` leads to an existing directory as soon as the start has made `missing`.
-            let mut missing = directory.path().ancestors().take_while(|at| !at.exists());
-            missing.all(|at| !at.ends_with("..")).then(BTreeSet::new)
-        }
-        Err(_) => None,
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{DevDirectory, names};
+    use super::{Before, CLAIM, DevDirectory, fs};
 
     #[test]
-    fn a_failed_listing_does_not_count_as_empty() {
+    fn a_first_start_keeps_the_files_of_the_user() {
         let top = tempfile::tempdir().expect("a directory");
-        std::fs::write(top.path().join("file"), "").expect("written");
-        for (path, is_known) in [("new/dev", true), ("new/../dev", false), ("file", false)] {
-            let directory = DevDirectory::new(Some(top.path().join(path)));
-            assert!(directory.is_ok_and(|it| names(&it).is_some() == is_known));
-        }
+        let at = |name: &str| top.path().join(name);
+        let write = |name: &str| fs::write(at(name), "text").expect("written");
+        let directory = DevDirectory::new(Some(at("missing/.."))).expect("a path");
+        write("RUN");
+        let before = Before::look(&directory).expect("usable");
+        write("IDENTITY");
+        before.restore(&directory);
+        assert!(at("RUN").exists() && !at("IDENTITY").exists());
+        write("dev.log");
+        assert!(before.check_log(&directory).is_err());
+        write(CLAIM);
+        assert!(before.check_log(&directory).is_ok());
     }
 }

@@ -2,33 +2,19 @@
 use dfs_cli::profile::Profile;
 use dfs_cli::{Exit, Failure, Outcome};
 use dfs_env::given::{expanded, variable};
+use dfs_node::entries::{LOCK, remove_own};
 use serde::{Deserialize, Serialize};
-use std::ffi::OsStr;
+use std::ffi::OsString;
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-const LOCK: &str = "LOCK";
 const STATE: &str = "dev.json";
-/// The entries that a system creates in its directory, except for those of roles.
-const OWN: [&str; 15] = [
-    LOCK,
-    STATE,
-    "ACCESS",
-    "IDENTITY",
-    "PROCESS",
-    "RESTORING",
-    "RUN",
-    "audit",
-    "backup-work",
-    "dev.json.new",
-    "dev.log",
-    "mirror-successor",
-    "mirror-work",
-    "security",
-    "stream-work",
-];
+const STATE_DRAFT: &str = "dev.json.new";
+const LOG: &str = "dev.log";
+/// The file that `process::claim` locks.
+pub(super) const CLAIM: &str = "PROCESS";
 
 /// The content of `dev.json`. It stays after a stop, because the numbers of the next start have to match it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -125,7 +111,7 @@ impl DevDirectory {
     }
 
     pub(crate) fn log_path(&self) -> PathBuf {
-        self.path.join("dev.log")
+        self.path.join(LOG)
     }
 
     pub(crate) fn lock_path(&self) -> PathBuf {
@@ -203,47 +189,45 @@ impl DevDirectory {
     /// Replaces `dev.json` atomically.
     pub(crate) fn write_state(&self, running: &Running) -> Outcome {
         let path = self.path.join(STATE);
-        let draft = self.path.join(format!("{STATE}.new"));
+        let draft = self.path.join(STATE_DRAFT);
         let text = serde_json::to_string_pretty(running).map_err(io::Error::other);
         text.and_then(|text| fs::write(&draft, text + "\n"))
             .and_then(|()| fs::rename(&draft, &path))
             .map_err(|e| Failure::local("write", &path, &e))
     }
 
+    pub(super) fn names(&self) -> io::Result<Vec<OsString>> {
+        let entries = fs::read_dir(&self.path)?;
+        entries.map(|entry| Ok(entry?.file_name())).collect()
+    }
+
     /// Removes the entries of the system, and the directory if it has no others.
-    pub(crate) fn remove(&self, _held: Lock) -> Outcome {
-        let remove = || -> io::Result<()> {
-            // The given path may lead through an entry that is removed.
-            let listed = fs::read_dir(self.path.canonicalize()?)?;
-            let mut entries = listed.collect::<io::Result<Vec<_>>>()?;
-            // The state and the lock come last, so that an interrupted reset can be repeated.
-            entries.sort_by_key(|it| (it.file_name() == LOCK, it.file_name() == STATE));
-            for entry in entries.iter().filter(|it| is_own(&it.file_name())) {
-                match entry.file_type()?.is_dir() {
-                    true => fs::remove_dir_all(entry.path())?,
-                    false => fs::remove_file(entry.path())?,
-                }
-            }
-            Ok(())
-        };
-        remove().map_err(|e| Failure::local("remove", &self.path, &e))?;
+    pub(crate) fn remove(&self, held: Lock) -> Outcome {
+        let removed = self.remove_except(&[], &held);
+        removed.map_err(|e| Failure::local("remove", &self.path, &e))?;
         let _ = fs::remove_dir(&self.path); // only if it is empty
         Ok(())
     }
-}
 
-/// Returns whether a system creates an entry with this name. The user may keep other files in the directory.
-pub(super) fn is_own(name: &OsStr) -> bool {
-    let name = name.to_str().unwrap_or_default();
-    // A crash can leave drafts with these marks.
-    let name = name
-        .trim_start_matches(".new-")
-        .trim_end_matches(".promoted");
-    let is_role = name.split_once('-').is_some_and(|(role, slot)| {
-        matches!(role, "materializer" | "replica" | "sequencer" | "unit")
-            && slot.parse::<u8>().is_ok()
-    });
-    is_role || OWN.contains(&name)
+    /// Removes the entries of the system that are not in `kept`.
+    pub(super) fn remove_except(&self, kept: &[OsString], _held: &Lock) -> io::Result<()> {
+        // The given path may lead through an entry that is removed.
+        let root = self.path.canonicalize()?;
+        let mut names = self.names()?;
+        names.retain(|name| !kept.contains(name));
+        // The state and the lock come last, so that an interrupted reset can be repeated.
+        names.sort_by_key(|name| (name == LOCK, name == STATE));
+        for name in names.iter().filter_map(|name| name.to_str()) {
+            let replica = name.strip_prefix("replica-").map(str::parse::<u8>);
+            let path = root.join(name);
+            match name {
+                STATE | STATE_DRAFT | LOG | CLAIM => fs::remove_file(path)?,
+                _ if matches!(replica, Some(Ok(_))) && path.is_dir() => fs::remove_dir_all(path)?,
+                _ => remove_own(&root, name)?,
+            }
+        }
+        Ok(())
+    }
 }
 
 fn default_path() -> Outcome<PathBuf> {
@@ -269,13 +253,26 @@ mod tests {
     #[test]
     fn a_reset_keeps_the_files_of_the_user() {
         let top = tempfile::tempdir().expect("a directory");
-        for (name, stays) in [("src", true), ("unit-tests", true), ("unit-1", false)] {
-            std::fs::create_dir(top.path().join(name)).expect("made");
+        for (name, stays) in [
+            ("unit-tests/a", true),
+            ("unit-1/a", false),
+            ("replica-2/a", false),
+            ("audit/report", true),
+            ("audit/reads-000001.jsonl", false),
+            ("security/notes", true),
+            ("security/secret", false),
+            ("security/ca.pem", true),
+        ] {
+            let file = top.path().join(name);
+            std::fs::create_dir_all(file.parent().expect("a parent")).expect("made");
+            std::fs::write(&file, "").expect("written");
             let directory = DevDirectory::new(Some(top.path().into()));
             let removed = directory.and_then(|it| it.remove(it.lock()?.expect("free")));
             assert!(removed.is_ok());
-            assert_eq!(top.path().join(name).exists(), stays);
+            assert_eq!(file.exists(), stays, "{name}");
         }
+        assert!(top.path().join("audit/report").exists());
+        assert!(top.path().join("security/notes").exists());
     }
 
     #[test]

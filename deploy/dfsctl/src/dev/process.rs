@@ -1,7 +1,7 @@
 //! Finds the process that serves a directory. A process id in a file is not enough: after a reboot it may belong to
 //! another program, which must never get the signal. So the process locks a file for as long as it lives, and the
 //! kernel reports who holds that lock.
-use super::directory::DevDirectory;
+use super::directory::{CLAIM, DevDirectory};
 use dfs_cli::{Call, Exit, Failure, Outcome};
 use rustix::fs::{FlockOperation, fcntl_lock};
 use rustix::io::Errno;
@@ -11,7 +11,6 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
-const CLAIM: &str = "PROCESS";
 /// After `kill -9`, the kernel releases the lock within milliseconds.
 const OTHER_LEAVES_WITHIN: Duration = Duration::from_secs(1);
 const LOOK_EVERY: Duration = Duration::from_millis(10);
@@ -27,16 +26,11 @@ pub(super) enum Server {
 
 /// Marks this process as the one that serves the directory. The kernel removes the mark when the process ends.
 ///
-/// Only `server_of` may also open the file, and only in other processes. Closing the file anywhere in this process
-/// releases the lock.
+/// Only other processes may also open the file. Closing it anywhere in this process releases the lock.
 pub(super) async fn claim(call: &Call, directory: &DevDirectory) -> Outcome {
-    let path = directory.path().join(CLAIM);
     // If the directory is unusable, the start itself reports it. Without this lock, the process is found like one of
     // an older build.
-    let Ok(file) = dfs_env::make_private_directory(directory.path()).and_then(|()| {
-        let mut options = File::options();
-        options.create(true).append(true).open(&path)
-    }) else {
+    let Ok(file) = open_claim(directory) else {
         return Ok(());
     };
     let claimed = call.env.timeout(OTHER_LEAVES_WITHIN, async {
@@ -55,6 +49,13 @@ pub(super) async fn claim(call: &Call, directory: &DevDirectory) -> Outcome {
     // The file stays open until the process ends.
     std::mem::forget(file);
     Ok(())
+}
+
+/// Opens or creates the file that `claim` locks.
+pub(super) fn open_claim(directory: &DevDirectory) -> io::Result<File> {
+    dfs_env::make_private_directory(directory.path())?;
+    let path = directory.path().join(CLAIM);
+    File::options().create(true).append(true).open(path)
 }
 
 /// Finds the process that serves the directory, or is starting to.

@@ -57,14 +57,12 @@ pub(crate) fn run(call: &Call, args: Args) -> Outcome {
         let yes = call.options.yes.then_some(PROFILE);
         ask::confirm_name(&question, PROFILE, args.name.as_deref().or(yes))?;
         directory.remove(lock)?;
-        if directory.path().exists() {
-            call.messages
-                .note("the directory stays, because only the files of the system were deleted");
-        }
     }
     let fields = json!({ "dir": path, "dry_run": call.options.dry_run });
     let did = if call.options.dry_run {
         "would have deleted"
+    } else if directory.path().exists() {
+        "deleted the system in"
     } else {
         "deleted"
     };

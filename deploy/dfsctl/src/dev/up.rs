@@ -135,8 +135,9 @@ async fn in_background(
     numbers: Numbers,
 ) -> Outcome<Running> {
     let before = Before::look(directory)?;
-    let port = place.port(call, directory)?;
-    let child = detach(call, directory, place, numbers, port);
+    before.check_log(directory)?;
+    let port = place.port(call, directory);
+    let child = port.and_then(|port| detach(call, directory, place, numbers, port));
     let child = child.inspect_err(|_| before.restore(directory))?;
     let started = ready(call, directory, Some(child)).await;
     // If two starts run at the same time, one ends because the other has taken the directory.
@@ -433,7 +434,8 @@ fn detach(
     port: u16,
 ) -> Outcome<Child> {
     let failed = |e: &io::Error| Failure::local("start", directory.path(), e);
-    dfs_env::make_private_directory(directory.path()).map_err(|e| failed(&e))?;
+    // This file shows later starts that the log is not a file of the user.
+    process::open_claim(directory).map_err(|e| failed(&e))?;
     let log = File::create(directory.log_path()).map_err(|e| failed(&e))?;
     let program = std::env::current_exe().map_err(|e| failed(&e))?;
     let mut command = Command::new(program);

@@ -5,6 +5,7 @@ use super::outage::Outage;
 use super::retries::Retries;
 use super::{Place, Views, opened};
 use crate::config::NodeConfig;
+use crate::entries::{MIRROR_DIR, SUCCESSOR_FILE};
 use dfs_env::{Env, Task};
 use dfs_log::{ClusterLog, SharedLog as _};
 use dfs_materializer::{
@@ -32,10 +33,6 @@ const SERVING_EVERY: Duration = Duration::from_millis(5);
 const RESTORED_EVERY: Duration = Duration::from_millis(50);
 /// A change of the members reaches a process within this time.
 const MEMBERS_WITHIN: Duration = Duration::from_secs(2);
-/// The directory for the states of a mirror, in the data directory of the process.
-const MIRROR_DIR: &str = "mirror-work";
-/// The file beside it in which a mirror notes the cluster that has replaced its source.
-const SUCCESSOR_FILE: &str = "mirror-successor";
 
 /// The only materializer of this process, in one incarnation after the other.
 pub(super) struct Materializers {
