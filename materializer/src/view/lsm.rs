@@ -9,6 +9,7 @@
 //!   died. So every batch first waits until there is space ([`LsmView::make_room`]).
 //! - A commit, a read and a drop may each wait for the disk. So the async runtime may read only the remembered part of
 //!   a snapshot, and the database is closed on a separate thread when its last user drops it.
+use super::open_snapshots::OpenSnapshots;
 use super::remembered::Remembered;
 use super::write_buffer::{Change, WriteBuffer};
 use super::{
@@ -97,16 +98,23 @@ struct Base {
 impl Base {
     fn of(store: &Arc<Store>) -> Arc<Base> {
         Arc::new(Base {
-            snapshot: store.database.snapshot(),
+            snapshot: store.snapshots.open(&store.database),
             buffer: WriteBuffer::default(),
             store: store.clone(),
         })
     }
 }
 
+impl Drop for Base {
+    fn drop(&mut self) {
+        self.store.snapshots.close(&self.snapshot);
+    }
+}
+
 /// The open database. Its last user closes it, and this may be a read.
 struct Store {
     open: Option<Open>,
+    snapshots: OpenSnapshots,
     /// The rows that are read most often: [`Keyspace::remembers`].
     remembered: Remembered,
     /// Set if a read finds damage. The next `persist` reports it.
@@ -173,6 +181,7 @@ impl LsmView {
         })?;
         let store = Arc::new(Store {
             open: Some(open),
+            snapshots: OpenSnapshots::default(),
             remembered: Remembered::new(),
             damaged: AtomicBool::new(false),
         });
@@ -304,9 +313,9 @@ impl LsmView {
     /// Reads all rows, so that every damaged table is found.
     fn read_all(&self) -> Result<(), ViewError> {
         tracing::info!(path = %self.poisoned.display(), "the store has failed several times; reading all of it");
-        let snapshot = self.store.database.snapshot();
+        let base = Base::of(&self.store);
         for space in &self.store.spaces {
-            let mut rows = snapshot.iter(space);
+            let mut rows = base.snapshot.iter(space);
             rows.try_for_each(|guard| self.store.row(guard).map(drop))?;
         }
         Ok(())
@@ -466,7 +475,11 @@ impl View for LsmView {
             }
             self.write_unversioned(Vec::new())?;
         }
-        self.sync()
+        self.sync()?;
+        for space in &self.store.spaces {
+            self.store.snapshots.free_unread(space);
+        }
+        Ok(())
     }
 
     fn forget(&self, rows: Vec<(Keyspace, Bytes)>) -> Result<(), ViewError> {

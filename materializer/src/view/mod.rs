@@ -9,6 +9,7 @@ mod layer;
 mod lsm;
 mod memory;
 pub(crate) mod merged;
+mod open_snapshots;
 mod pages;
 mod part;
 mod progress;
