@@ -1,5 +1,5 @@
 //! Tests which reports of slices are a problem.
-use super::super::problems::slices::irreplaceable;
+use super::super::problems::slices::{irreplaceable, unreadable};
 use super::super::slices::{Divided, Slices};
 use super::super::{Health, Seen, health};
 use super::{closed_stripe, seen, whats};
@@ -62,8 +62,11 @@ fn each_lost_holder_makes_the_health_worse() {
         [0, 1, 2, 3].map(|id| slices.shared_with(id, 1)),
         [1, 1, 1, 0]
     );
+    assert_eq!(unreadable(&seen), None);
     kill(&mut seen, 1);
     assert_eq!(health(&seen), Health::Unavailable);
+    let advice = unreadable(&seen).unwrap().act;
+    assert!(advice.contains("materializer/1, materializer/2"));
 }
 
 #[test]

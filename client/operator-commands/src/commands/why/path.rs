@@ -3,7 +3,7 @@ use super::spans::Tree;
 use super::{bytes, request};
 use crate::status;
 use crate::status::gather::gather;
-use crate::status::problems::{Problem, problems};
+use crate::status::problems::{Problem, problems, slices};
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::Outcome;
 use dfs_cli::quote;
@@ -38,16 +38,15 @@ pub(super) async fn why(call: &Call, typed: &OsStr) -> Outcome {
         let name = typed.as_encoded_bytes();
         return unserved(call, &found, &quote::shown(name), name);
     }
-    let status = found.status;
     let mut looking = pin!(look(call, typed));
     let within = SEEN_WITHIN.min(call.options.timeout());
     match call.env.timeout(within, &mut looking).await {
         Ok(looked) => {
             let (place, seen) = looked?;
-            there(call, place, seen, &status).await
+            there(call, place, seen, &found).await
         }
         // The request is still running, so its spans show what it waits for.
-        Err(_) => hangs(call, typed, &cluster, &status).await,
+        Err(_) => hangs(call, typed, &cluster, &found).await,
     }
 }
 
@@ -58,11 +57,18 @@ async fn look(call: &Call, typed: &OsStr) -> Outcome<(ResolvedAddress, Seen<Entr
 }
 
 /// Explains what this command itself waits for. Other users of the path wait for the same.
-async fn hangs(call: &Call, typed: &OsStr, cluster: &Cluster, status: &Status) -> Outcome {
+async fn hangs(call: &Call, typed: &OsStr, cluster: &Cluster, found: &status::Seen) -> Outcome {
+    let status = &found.status;
     let (sequencer, connector) = (&status.sequencer, &cluster.connector);
     let (spans, _) = request::kept(call, connector, sequencer, call.trace_id).await;
     let waits = Tree::of(spans).map(|tree| request::verdict(&tree, sequencer));
-    let waits = waits.unwrap_or_else(|| "the reason is not known".into());
+    // The spans name the materializer that was asked, and not the holders that are away.
+    let (away, advice) = slices::unreadable(found)
+        .map(|it| (it.what, it.act))
+        .unzip();
+    let waits = away
+        .or(waits)
+        .unwrap_or_else(|| "the reason is not known".into());
     let path = quote::shown(typed.as_encoded_bytes());
     let verdict = format!("{path} cannot be read now: {waits}");
     // The map of shards could not be read either.
@@ -70,13 +76,21 @@ async fn hangs(call: &Call, typed: &OsStr, cluster: &Cluster, status: &Status) -
     let mut lines = vec![verdict.clone(), format!("  {owner}")];
     lines.extend(owned["why"].as_str().map(|why| format!("  {why}")));
     lines.dedup();
+    let advice = advice.filter(|it| !it.is_empty());
+    lines.extend(advice.map(|it| format!("  do: {it}")));
     let fields = json!({ "verdict": verdict, "shard": owned, "version": null, "groups": [] });
     let name = typed.as_encoded_bytes();
     call.exit.add(Exit::Unavailable);
     call.output.data("Why", 0, fields, name, &lines.join("\n"))
 }
 
-async fn there(call: &Call, place: ResolvedAddress, seen: Seen<Entry>, status: &Status) -> Outcome {
+async fn there(
+    call: &Call,
+    place: ResolvedAddress,
+    seen: Seen<Entry>,
+    found: &status::Seen,
+) -> Outcome {
+    let status = &found.status;
     let path = quote::shown(&[b"/", place.at.path()].concat());
     let content = seen.content.as_ref();
     let mut groups: BTreeMap<u64, u64> = BTreeMap::new();
@@ -99,6 +113,9 @@ async fn there(call: &Call, place: ResolvedAddress, seen: Seen<Entry>, status: &
         is_readable = doubt.as_ref().is_none_or(|doubt| !doubt.is_certain);
         away.extend(doubt.map(|doubt| doubt.message));
     }
+    // Every materializer stores the directory, but its files may be in any slice.
+    let unlisted = slices::unreadable(found).filter(|_| seen.value.is_directory());
+    away.extend(unlisted.map(|it| format!("its listing may fail, because {}", it.what)));
     if !is_readable {
         call.exit.add(Exit::Unavailable);
     }

@@ -7,6 +7,11 @@ pub(crate) fn problems(seen: &Seen) -> Vec<Problem> {
     Slices::all(seen).flat_map(|it| of(&it)).collect()
 }
 
+/// Returns the problem of the slices whose files cannot be read, if there are any.
+pub(crate) fn unreadable(seen: &Seen) -> Option<Problem> {
+    problems(seen).into_iter().find(|it| it.stops)
+}
+
 pub(crate) fn of(slices: &Slices<'_>) -> Vec<Problem> {
     let (unreadable, short): (Vec<u32>, Vec<u32>) =
         (slices.short().into_iter()).partition(|place| slices.is_unreadable(*place));
