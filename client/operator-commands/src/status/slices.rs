@@ -203,6 +203,10 @@ impl<'a> Slices<'a> {
         self.count(Share::is_replica)
     }
 
+    pub(crate) fn running_replicas(&self) -> usize {
+        self.count(|it| it.runs() && it.is_replica())
+    }
+
     /// Returns the copies, as far as there are replicas.
     pub(crate) fn possible_copies(&self) -> usize {
         self.replicas().min(self.map.copies as usize)
@@ -281,7 +285,7 @@ impl<'a> Slices<'a> {
     /// Returns whether each slice has its nodes, all of them run, and nothing moves.
     pub(crate) fn are_settled(&self) -> bool {
         let copies = self.map.copies as usize;
-        let least = self.count(|it| it.runs() && it.is_replica()).min(copies);
+        let least = self.running_replicas().min(copies);
         let runs = |id: &u64| self.count(|it| it.member.node_id == *id && it.runs()) > 0;
         let is_placed = |it: &v1::Slice| {
             (least..=copies).contains(&it.node_ids.len()) && it.node_ids.iter().all(runs)

@@ -146,6 +146,23 @@ fn nobody_is_advised_to_start_a_replaced_holder() {
 }
 
 #[test]
+fn nobody_is_advised_to_wait_if_only_spares_run() {
+    let mut seen = holding([&[], &[0, 1], &[0]]);
+    let waits = |seen: &Seen| {
+        super::super::to_json(seen)
+            .to_string()
+            .contains("shard copies --wait")
+    };
+    kill(&mut seen, 1);
+    kill(&mut seen, 2);
+    assert!(waits(&seen));
+    let spare = &mut seen.status.materializers[0].0;
+    spare.node_id = 9;
+    spare.replica_of.clear();
+    assert!(!waits(&seen));
+}
+
+#[test]
 fn the_last_holder_is_needed_until_a_snapshot_replaces_the_unreadable_log() {
     // The map has already given the first slice of node 0 to others. Only node 1 reports the second.
     let mut seen = holding([&[0], &[1], &[]]);

@@ -69,6 +69,10 @@ fn advice(slices: &Slices<'_>, places: &[u32], otherwise: &str) -> String {
     let names = needed.map(|it| format!("materializer/{}", it.member.node_id));
     match Vec::from_iter(names).join(", ").as_str() {
         "" => String::new(),
+        // The problem of the missing primary says how a spare can take over.
+        names if slices.running_replicas() == 0 => format!(
+            "start or repair {names}; waiting does not help, because no materializer of the replica set runs"
+        ),
         names => format!(
             "start or repair {names}; otherwise {otherwise}; to follow this: {} --wait",
             slices.of.command()
