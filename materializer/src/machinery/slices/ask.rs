@@ -75,7 +75,8 @@ async fn first_page(
             Err(why) => _ = failed.get_or_insert(why),
         }
     }
-    let why = failed.unwrap_or_else(|| "no running materializer stores them".to_owned());
+    let why =
+        failed.unwrap_or_else(|| "no running materializer stores the requested entries".to_owned());
     Err(ViewError::SliceAway(why))
 }
 
