@@ -68,6 +68,29 @@ impl Stream {
         });
         Ok(found.map(|(here, _)| here.name))
     }
+
+    /// Returns the names of a stream of `source` and of one of `target`, if both directories are also replicated with
+    /// further clusters. Only then can a stream between them close a ring of three or more clusters.
+    pub async fn possible_ring(
+        source: &StreamEnd,
+        target: &StreamEnd,
+    ) -> Result<Option<(String, String)>, Refusal> {
+        let in_source = Box::pin(existing(source)).await?;
+        let in_target = Box::pin(existing(target)).await?;
+        let of_source = with_third_cluster(&source.top, &in_source, &in_target);
+        Ok(of_source.zip(with_third_cluster(&target.top, &in_target, &in_source)))
+    }
+}
+
+/// Returns the name of a stream in `here` that overlaps `top`, and whose other end is not in `there`.
+fn with_third_cluster(top: &Address, here: &[Existing], there: &[Existing]) -> Option<String> {
+    let found = here.iter().find(|it| {
+        overlap(it.top.path(), top.path())
+            && there
+                .iter()
+                .all(|other| other.settings.id != it.settings.id)
+    });
+    found.map(|it| it.name.clone())
 }
 
 /// Refuses if a stream between the same clusters has a direction of the new one, and if their directories are equal or
@@ -102,4 +125,28 @@ pub(super) async fn check(
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Address, Existing, v1, with_third_cluster};
+
+    #[test]
+    fn only_an_overlapping_stream_with_a_third_cluster_can_be_part_of_a_ring() {
+        let at = |path: &str| Address::new(path).expect("a path");
+        let stream = |id: u64, path: &str| Existing {
+            name: id.to_string(),
+            top: at(path),
+            settings: v1::StreamSettings {
+                id,
+                ..v1::StreamSettings::default()
+            },
+        };
+        let (here, there) = ([stream(1, "/a"), stream(2, "/b/c")], [stream(1, "/x")]);
+        let found = |path: &str| with_third_cluster(&at(path), &here, &there);
+        assert_eq!(found("/a"), None);
+        assert_eq!(found("/b/cc"), None);
+        assert_eq!(found("/b").as_deref(), Some("2"));
+        assert_eq!(found("/b/c/d").as_deref(), Some("2"));
+    }
 }

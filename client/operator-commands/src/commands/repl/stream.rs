@@ -92,6 +92,7 @@ pub(super) async fn create(call: &Call, args: CreateArgs) -> Outcome {
         options.clone(),
     ))
     .await?;
+    Box::pin(warnings::of_ring(call, &source, &target)).await;
     Box::pin(warnings::confirm_replaced_files(call, &source, &target)).await?;
     if !call.options.dry_run {
         made = Box::pin(Stream::create(&source, &target, args.two_way, options)).await?;
