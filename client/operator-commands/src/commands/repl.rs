@@ -30,7 +30,7 @@ pub enum Args {
     /// Show one replication
     #[command(after_help = "Examples:\n  dfsctl repl get west")]
     Get {
-        /// The name of the replication
+        /// The name of the replication; stream/NAME selects a stream that has the name of a mirror
         name: String,
     },
     /// Stop sending the changes of a stream; they wait until it is resumed
@@ -172,10 +172,10 @@ async fn all(call: &Call) -> Outcome<Vec<Replication>> {
 }
 
 async fn get(call: &Call, name: &str) -> Outcome {
-    let mut all = all(call).await?.into_iter();
-    let is_meant =
-        |it: &Replication| it.item.name == name.as_bytes() || it.item.json["pin"] == name;
-    let Some(mut found) = all.find(is_meant) else {
+    let mut meant = all(call).await?;
+    meant.retain(|it| it.item.name == name.as_bytes() || it.item.json["pin"] == name);
+    let mut meant = meant.into_iter();
+    let Some(mut found) = meant.next() else {
         let (what, why) = (
             format!("cannot show {name}"),
             "there is no such replication",
@@ -183,6 +183,12 @@ async fn get(call: &Call, name: &str) -> Outcome {
         let advice = "See which there are: dfsctl repl list";
         return Err(Failure::new(Exit::NotFound, what, why, advice));
     };
+    // Mirrors come first, and scripts may rely on that.
+    if meant.next().is_some() {
+        call.messages.note(&format!(
+            "note: this shows the mirror {name}, but a stream has the same name\n  do: to see the stream: dfsctl repl get stream/{name}"
+        ));
+    }
     let mut columns = COLUMNS.to_vec();
     for (title, cell) in found.details {
         columns.push(Column::text(title));

@@ -668,3 +668,13 @@ pub(crate) fn require_security(system: &System) {
     ok(system, "security on");
     ok(system, "security require");
 }
+
+#[test]
+fn a_mirror_does_not_hide_a_stream_with_its_name() {
+    let ((east, _west), north) = (pair(), System::up());
+    ok(&east, &format!("profile add north {}", address(&north)));
+    ok(&east, "repl create stream west / north:/ --paused");
+    let said = east.run(["repl", "get", "west"]).stderr;
+    let (_, advised) = said.split_once(": dfsctl ").expect(&said);
+    assert_eq!(east.json(advised.trim())["state"], "paused");
+}
