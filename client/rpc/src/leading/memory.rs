@@ -8,6 +8,7 @@ use dfs_wire::v1;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -167,6 +168,8 @@ pub(super) struct Answered {
     pub(super) address: String,
     pub(super) sequencer: Arc<dyn Sequencer>,
     pub(super) status: v1::SequencerStatusAnswer,
+    /// The time that the answer took, on an open connection.
+    pub(super) round_trip: Duration,
 }
 
 impl Answered {
@@ -206,6 +209,7 @@ impl Found {
             address,
             sequencer,
             status,
+            ..
         } = answered;
         let at = env.now();
         Found {

@@ -13,9 +13,11 @@ use std::time::Duration;
 
 /// A sequencer that does not answer within this time is ignored.
 pub(super) const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
-/// Once a sequencer has answered that it does not lead, the others have this long to answer that they do. That is
-/// enough for some round trips. Callers that find no leader ask again.
+/// Once a sequencer has answered that it does not lead, the others have this long to answer that they do. Callers that
+/// find no leader ask again.
 const OTHERS_WITHIN: Duration = Duration::from_millis(100);
+/// On a long link they have this many round trips instead. TCP, TLS, the handshake and the status take one each.
+const OTHERS_ROUND_TRIPS: u32 = 6;
 
 /// Returns the sequencer that leads, or else one that answers.
 ///
@@ -35,16 +37,18 @@ pub(super) async fn search(
     let (run, own) = (memory.run(), memory.cluster_id());
     let (mut follower, mut later) = (None, None);
     let mut last = Refusal::new(Code::Unavailable, "sequencer", "no address is configured");
+    let mut others_within = OTHERS_WITHIN;
     loop {
         let next = match (&follower, &later) {
             (None, None) => asking.next().await,
             _ => {
-                let next = env.timeout(OTHERS_WITHIN, asking.next()).await;
+                let next = env.timeout(others_within, asking.next()).await;
                 next.unwrap_or_default()
             }
         };
         if let Some(Ok(answered)) = &next {
             memory.forget_run_of_halted(&answered.status);
+            others_within = others_within.max(answered.round_trip * OTHERS_ROUND_TRIPS);
         }
         let judged = |it: &Answered| run.judge(it.status.lineage.as_ref(), it.leads());
         match next {
@@ -84,11 +88,13 @@ pub(super) async fn search(
 async fn ask(env: &Env, dial: &dyn Dial, address: String) -> Result<Answered, Refusal> {
     let asked = async {
         let sequencer = dial.dial(&address).await?;
+        let begun = env.now();
         let status = sequencer.status().await?;
         Ok(Answered {
             address: address.clone(),
             sequencer,
             status,
+            round_trip: env.now() - begun,
         })
     };
     let answered = env.timeout(STATUS_TIMEOUT, asked).await;

@@ -28,6 +28,7 @@ struct Group {
     elects: bool,
     /// They answer nothing any more, and close no connection.
     silent: bool,
+    round_trip: Duration,
     /// How often it was asked for the end of the log.
     ends: u32,
     /// How often they were asked for their status.
@@ -47,6 +48,13 @@ struct Voter {
 }
 
 impl Town {
+    async fn delay(&self, round_trips: u32) {
+        let time = self.group.lock().round_trip * round_trips;
+        if !time.is_zero() {
+            dfs_env::current().sleep(time).await;
+        }
+    }
+
     /// Replaces the group by these sequencers; all others are gone.
     fn becomes(&self, voters: &[&str]) {
         let mut group = self.group.lock();
@@ -62,6 +70,7 @@ impl Dial for Town {
             town: self.clone(),
             address: address.into(),
         };
+        self.delay(3).await;
         voter.here()?;
         Ok(Arc::new(voter))
     }
@@ -98,6 +107,7 @@ impl Sequencer for Voter {
     }
 
     async fn status(&self) -> Result<v1::SequencerStatusAnswer, Refusal> {
+        self.town.delay(1).await;
         self.here()?;
         let mut group = self.town.group.lock();
         group.statuses += 1;
@@ -201,6 +211,17 @@ fn all_that_were_configured_may_be_exchanged_within_seconds() {
             let led = again.unwrap().status().await.unwrap();
             assert_eq!(led.leader_address, voters[0], "{answered:?}");
         }
+    });
+}
+
+#[test]
+fn a_distant_leader_is_found_through_a_follower() {
+    SimWorld::run(1, |world| async move {
+        let (env, town, leading) = (world.node("client"), Town::default(), Leading::default());
+        town.becomes(&["a:1", "b:1", "c:1"]);
+        town.group.lock().round_trip = Duration::from_millis(600);
+        let found = leading.find(&env, &town, &["b:1".into()]).await.unwrap();
+        assert!(found.status().await.unwrap().is_of_leader());
     });
 }
 
