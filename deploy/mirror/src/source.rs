@@ -106,7 +106,7 @@ pub(crate) async fn ask(
     connector: &NodeConnector,
     settings: &v1::PeerCluster,
 ) -> Result<(u64, v1::HistoryAnswer), Refusal> {
-    let asking = async {
+    let once = || async move {
         let sequencer = connector.sequencer().await?;
         let request = v1::EndRequest {
             linearizable: true,
@@ -115,6 +115,14 @@ pub(crate) async fn ask(
         let end = sequencer.end(Caller::own(), request).await?;
         let history = sequencer.history(Caller::own()).await?;
         Ok::<_, Refusal>((end.next_lsn, history))
+    };
+    // A sudden delay makes the connector give up the leader, but the source is not lost yet.
+    let asking = async {
+        match once().await {
+            Err(refusal) if refusal.code() == Code::TimedOut => {}
+            answer => return answer,
+        }
+        once().await
     };
     match env.timeout(ANSWER_WITHIN, Box::pin(asking)).await {
         Ok(Ok(answers)) => Ok(answers),

@@ -184,6 +184,7 @@ pub(super) struct Found {
     serial: Option<u64>,
     pub(super) address: String,
     pub(super) sequencer: Arc<dyn Sequencer>,
+    pub(super) round_trip: Duration,
     /// Becomes true when the sequencer no longer answers. All calls that wait for it then end.
     silent: watch::Sender<bool>,
     /// Signals that the sequencer was called, or sent something. If it falls silent now, a caller waits.
@@ -209,13 +210,14 @@ impl Found {
             address,
             sequencer,
             status,
-            ..
+            round_trip,
         } = answered;
         let at = env.now();
         Found {
             serial,
             address,
             sequencer,
+            round_trip,
             silent: watch::Sender::new(false),
             used: Arc::default(),
             first_status: Mutex::new(Some(FirstStatus { status, at })),

@@ -14,11 +14,13 @@ const WATCH_EVERY: Duration = Duration::from_millis(100);
 /// … so the leader counts as gone after this silence. An answer from memory takes less time, and an election about as
 /// long.
 const SILENT_MAX: Duration = Duration::from_millis(400);
+/// On a long or busy link, the silence may last this many times as long as the last answer took.
+const SILENT_ROUND_TRIPS: u32 = 3;
 /// How often to check if no other voter could lead, or if the connection was not used recently. That is often enough
 /// to learn of new voters before the known one leaves.
 const IDLE_EVERY: Duration = Duration::from_millis(500);
-/// If a check took longer than this, this process itself was paused, and the silence proves nothing.
-const STOOD_STILL: Duration = Duration::from_millis(500);
+/// If a check ends this long after its limit, this process itself was paused, and the silence proves nothing.
+const STOOD_STILL: Duration = Duration::from_millis(100);
 
 struct Watch {
     env: Env,
@@ -37,11 +39,11 @@ pub(super) fn begin(env: &Env, memory: &Arc<Memory>, found: &Arc<Found>) {
         used: found.used.clone(),
         is_remembered: found.is_remembered(),
     };
-    env.spawn("sequencer watch", watch.run());
+    env.spawn("sequencer watch", watch.run(found.round_trip));
 }
 
 impl Watch {
-    async fn run(self) {
+    async fn run(self, mut round_trip: Duration) {
         let env = &self.env;
         while let Some(voters) = self.memory.upgrade().map(|memory| memory.voters()) {
             // If this one does not lead, there must be others.
@@ -60,14 +62,16 @@ impl Watch {
             let asked = found
                 .sequencer
                 .end(Caller::own(), v1::EndRequest::default());
-            if let Ok(answered) = env.timeout(SILENT_MAX, asked).await {
+            let limit = (round_trip * SILENT_ROUND_TRIPS).clamp(SILENT_MAX, STATUS_TIMEOUT);
+            if let Ok(answered) = env.timeout(limit, asked).await {
+                round_trip = env.now() - begun;
                 let changed = |end: v1::EndAnswer| end.voters_index != voters.index;
                 if self.is_remembered && answered.is_ok_and(changed) {
                     learn_voters(env, &memory, &found).await;
                 }
                 continue;
             }
-            if !others || env.now() - begun > STOOD_STILL {
+            if !others || env.now() - begun > limit + STOOD_STILL {
                 continue;
             }
             tracing::debug!("{} is silent: searching for another leader", found.address);

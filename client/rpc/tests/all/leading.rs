@@ -94,6 +94,7 @@ fn unavailable(why: &str) -> Refusal {
 #[async_trait]
 impl Sequencer for Voter {
     async fn end(&self, _: &Caller, _: v1::EndRequest) -> Result<v1::EndAnswer, Refusal> {
+        self.town.delay(1).await;
         self.here()?;
         self.town.group.lock().ends += 1;
         if self.town.group.lock().silent {
@@ -222,6 +223,9 @@ fn a_distant_leader_is_found_through_a_follower() {
         town.group.lock().round_trip = Duration::from_millis(600);
         let found = leading.find(&env, &town, &["b:1".into()]).await.unwrap();
         assert!(found.status().await.unwrap().is_of_leader());
+        for _ in 0..5 {
+            found.status().await.expect("a long link is no silence");
+        }
     });
 }
 
