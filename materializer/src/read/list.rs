@@ -17,8 +17,9 @@ use dfs_wire::{Code, Refusal, v1};
 /// The number of entries that memory is allocated for at the beginning. Entries are large, and most directories have
 /// fewer.
 const ENTRIES_USUAL: u32 = 128;
-/// The maximum size of all contents and link targets in one listing. A message is much larger than this.
-const CONTENT_BYTES_MAX: usize = 4 << 20;
+/// The maximum size of all contents and link targets in one listing. A client drops an answer that takes more than 3 s,
+/// and a link of 3 Mbit/s carries this much in half of that time.
+const CONTENT_BYTES_MAX: usize = 512 << 10;
 
 /// Lists the names after `after_name`, in ascending order of their bytes. `view` is not used, because `at` is already
 /// the requested state.

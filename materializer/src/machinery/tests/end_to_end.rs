@@ -209,14 +209,14 @@ fn streams_end_with_the_role_and_a_slow_asker_gets_large_answers_as_it_takes_the
             with_content: true,
             ..Default::default()
         };
-        let lists = vec![request(Op::List(list)); 20];
+        let lists = vec![request(Op::List(list)); 60];
         let ids = client.send(lists).await;
         node.env.sleep(std::time::Duration::from_secs(5)).await; // no requests are accepted now
         for id in ids {
             let Some(Body::Listing(listing)) = client.answer(id).await.body else {
                 panic!("late")
             };
-            assert_eq!(listing.entries.len(), 100);
+            assert_eq!((listing.entries.len(), listing.more), (33, true));
         }
         node.role.stop().await;
         assert!(client.answers.next().await.is_none());
