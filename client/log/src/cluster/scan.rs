@@ -22,6 +22,9 @@ use crate::shared_log::{FrameAt, Lsn};
 const BUFFER_BYTES: usize = 4 << 20;
 /// The most bytes of one answer. The unit may have a lower bound.
 const ANSWER_BYTES: u64 = 1 << 20;
+/// The bound after an answer was late. Only whole answers count as progress, and a link of 3 Mbit/s carries this much
+/// within the first [`LAG_TIME`].
+const SHORT_ANSWER_BYTES: u64 = 64 << 10;
 /// From this many on, skips are joined. Their exact bounds only make the check of coverage more precise.
 const SKIPS_KEPT: usize = 1024;
 /// A unit that does not return committed records within this time is behind, and the next unit is asked.
@@ -54,6 +57,7 @@ pub(super) struct StripeScan {
     covered: Lsn,
     items: VecDeque<Item>,
     buffered_bytes: usize,
+    answer_bytes: u64,
     state: State,
     /// Set while a follower waits for an answer.
     late: Option<Later<()>>,
@@ -107,6 +111,7 @@ impl StripeScan {
             wanted,
             items: VecDeque::new(),
             buffered_bytes: 0,
+            answer_bytes: ANSWER_BYTES,
             state: State::Idle,
             late: None,
             turn,
@@ -190,6 +195,7 @@ impl StripeScan {
                 Poll::Ready(Ok(state)) => self.state = state,
                 Poll::Ready(Err(refusal)) => self.failed(refusal)?,
                 Poll::Pending if self.is_late(cx, needed) => {
+                    self.answer_bytes = SHORT_ANSWER_BYTES;
                     self.failed(self.refusal("the unit has not caught up"))?;
                 }
                 Poll::Pending => return Ok(()),
@@ -219,7 +225,7 @@ impl StripeScan {
             from_lsn: self.covered + 1,
             tags: self.wanted.tags.clone(),
             except_lanes: self.wanted.except_lanes.clone(),
-            max_bytes: ANSWER_BYTES,
+            max_bytes: self.answer_bytes,
             last_lsn: self.wanted.last_lsn,
         };
         Box::pin(async move {

@@ -66,6 +66,7 @@ pub(super) struct State {
     lies_about_chains: bool,
     pub(super) seals_late: bool,
     pub(super) scans: u64,
+    pub(super) scan_bytes: u64,
     pub(super) end_calls: u64,
 }
 
@@ -122,6 +123,7 @@ impl FakeCluster {
             lies_about_chains: false,
             seals_late: false,
             scans: 0,
+            scan_bytes: 0,
             end_calls: 0,
         };
         Arc::new(FakeCluster {
@@ -207,6 +209,11 @@ impl FakeCluster {
     /// Returns the number of scans that units have received so far.
     pub fn scans(&self) -> u64 {
         self.state.lock().scans
+    }
+
+    /// Returns the size of answers that the last scan has asked for.
+    pub fn scan_bytes(&self) -> u64 {
+        self.state.lock().scan_bytes
     }
 
     /// Returns the number of calls for the end that were answered so far.

@@ -75,6 +75,7 @@ impl LogUnit for FakeUnit {
         let cluster = self.cluster.clone();
         let (epoch, versions) = self.join()?;
         cluster.state.lock().scans += 1;
+        cluster.state.lock().scan_bytes = request.max_bytes;
         let next = request.from_lsn;
         let scanning = Scanning {
             cluster,

@@ -131,6 +131,19 @@ async fn lsns_through(mut follower: Follower, last: u64) -> Result<Vec<u64>, Ref
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_reader_asks_for_short_answers_after_a_late_one() {
+    let env = Env::real();
+    let (cluster, other) = written(&env, 1, 1).await;
+    cluster.set_fault(0, 0, Fault::Stalled);
+    let mut follower = other.follow(1, Follow::default()).await.unwrap();
+    for bytes in [1 << 20, 64 << 10] {
+        let read = env.timeout(Duration::from_millis(400), follower.next());
+        assert!(read.await.is_err());
+        assert_eq!(cluster.scan_bytes(), bytes);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_dead_unit_counts_as_without() {
     let env = Env::real();
     let (cluster, other) = written(&env, 2, 2).await;
