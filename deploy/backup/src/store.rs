@@ -11,8 +11,9 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use dfs_env::{Env, given};
+use dfs_env::{Env, Tasks, given};
 use dfs_wire::{Code, Refusal};
+use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
@@ -147,6 +148,20 @@ impl Store {
         failed(format!("cannot {verb} {}", self.shown(name)), error)
     }
 
+    /// Runs a request in a task that ends when this future is dropped. A request may hold the lock under which the library
+    /// renews its credentials, so one that was started ahead and is not polled would block all others.
+    async fn in_task<T: Send + 'static>(
+        &self,
+        request: BoxFuture<'static, Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let tasks = Tasks::new(&self.env, "archive");
+        let joined = tasks.env().spawn("request", request).await;
+        joined.map_err(|end| Error::Generic {
+            store: "archive",
+            source: end.to_string().into(),
+        })?
+    }
+
     /// Returns a file, or a range of it; `None` if there is no such file.
     pub(crate) async fn get(
         &self,
@@ -154,23 +169,28 @@ impl Store {
         range: Option<Range<u64>>,
     ) -> Result<Option<Bytes>, Refusal> {
         let (path, options) = (path_of(name), GetOptions::new().with_range(range));
-        let found = match self.objects.get_opts(&path, options).await {
-            Err(Error::NotFound { .. }) => return Ok(None),
-            found => found.map_err(|error| self.failed("read", name, &error))?,
+        let objects = self.objects.clone();
+        let read = async move {
+            let found = objects.get_opts(&path, options).await?;
+            match found.meta.size > FILE_BYTES_MAX {
+                true => Ok(None),
+                false => found.bytes().await.map(Some),
+            }
         };
-        if found.meta.size > FILE_BYTES_MAX {
-            return Err(self.damaged(name, "it is too large for a file of an archive"));
+        match self.in_task(Box::pin(read)).await {
+            Ok(Some(bytes)) => Ok(Some(bytes)),
+            Ok(None) => Err(self.damaged(name, "it is too large for a file of an archive")),
+            Err(Error::NotFound { .. }) => Ok(None),
+            Err(error) => Err(self.failed("read", name, &error)),
         }
-        let bytes = found.bytes().await;
-        bytes
-            .map(Some)
-            .map_err(|error| self.failed("read", name, &error))
     }
 
     /// Returns the size of a file; `None` if there is none.
     pub(crate) async fn size(&self, name: &str) -> Result<Option<u64>, Refusal> {
         let (path, options) = (path_of(name), GetOptions::new().with_head(true));
-        match self.objects.get_opts(&path, options).await {
+        let objects = self.objects.clone();
+        let head = async move { objects.get_opts(&path, options).await };
+        match self.in_task(Box::pin(head)).await {
             Ok(found) => Ok(Some(found.meta.size)),
             Err(Error::NotFound { .. }) => Ok(None),
             Err(error) => Err(self.failed("read", name, &error)),
@@ -193,10 +213,9 @@ impl Store {
 
     async fn put(&self, name: &str, parts: Vec<Bytes>) -> Result<(), Error> {
         let (path, payload) = (path_of(name), PutPayload::from_iter(parts));
-        let put = self
-            .objects
-            .put_opts(&path, payload, PutMode::Create.into());
-        put.await.map(drop)
+        let (objects, mode) = (self.objects.clone(), PutMode::Create);
+        let put = async move { objects.put_opts(&path, payload, mode.into()).await };
+        self.in_task(Box::pin(put)).await.map(drop)
     }
 
     /// Refuses a store that replaces files, as some servers with the protocol of S3 do. It tries to create an existing
@@ -438,6 +457,12 @@ fn failed_locally(what: String, why: String, error: &io::Error) -> Refusal {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use object_store::limit::LimitStore;
+    use object_store::memory::InMemory;
+    use object_store::throttle::{ThrottleConfig, ThrottledStore};
+
     use super::*;
 
     #[test]
@@ -530,6 +555,27 @@ mod tests {
         let listed = store.list("").await.unwrap();
         let listed: Vec<String> = listed.into_iter().map(|it| it.name).collect();
         assert_eq!(listed, names);
+    }
+
+    #[tokio::test]
+    async fn a_request_that_is_not_polled_does_not_block_others() {
+        let (env, pause) = (Env::real(), Duration::from_millis(5));
+        let slow = ThrottleConfig {
+            wait_get_per_call: pause,
+            wait_put_per_call: pause,
+            ..ThrottleConfig::default()
+        };
+        // The only permit stands for the lock of the credentials.
+        let objects = LimitStore::new(ThrottledStore::new(InMemory::new(), slow), 1);
+        let store = Store::new(&env, "s3://bucket".parse().unwrap(), Arc::new(objects));
+        let mut ahead = Box::pin(futures::future::join3(
+            store.get("a", None),
+            store.size("a"),
+            store.create("b", Vec::new()),
+        ));
+        assert!(futures::poll!(&mut ahead).is_pending());
+        let other = env.timeout(Duration::from_secs(60), store.size("a")).await;
+        assert_eq!(other.unwrap().unwrap(), None);
     }
 
     #[test]
