@@ -40,7 +40,8 @@ pub struct FileVersion {
 impl Fs {
     /// Looks a file up with its first extents, in one request. `WrongKind` for all other entries, also for a symlink.
     pub async fn open_version(&self, at: &Address, when: When) -> Result<FileVersion, Refusal> {
-        let first = self.stat_with_part(at, when, ExtentsAt::Near(0)).await?;
+        let mut first = self.stat_with_part(at, when, ExtentsAt::Near(0)).await?;
+        unshare(&mut first.entry.value);
         let mut entry = first.entry.clone();
         if !entry.is_file() {
             return Err(no_file(at, &entry));
@@ -151,10 +152,11 @@ impl FileVersion {
         if let Some(known) = known {
             return Ok(known);
         }
-        let found = with_opened(self.entry.inode, Box::pin(self.look_up(wanted))).await?;
+        let mut found = with_opened(self.entry.inode, Box::pin(self.look_up(wanted))).await?;
         if !has_byte(&found) {
             return Err(unexpected_answer("the extents of a file"));
         }
+        unshare(&mut found.entry.value);
         let found = Arc::new(found);
         self.remember(found.clone());
         Ok(found)
@@ -184,7 +186,49 @@ impl FileVersion {
     }
 }
 
+/// Copies the bytes in the entry of a file. A slice would keep the receive buffer, which an earlier answer may have enlarged.
+fn unshare(entry: &mut Entry) {
+    let copy = |bytes: &mut Bytes| *bytes = Bytes::copy_from_slice(bytes);
+    copy(&mut entry.name);
+    entry.capabilities.iter_mut().for_each(copy);
+    if let Some(content) = &mut entry.content {
+        copy(&mut content.inline);
+        for patch in content.patches.iter_mut().flat_map(|it| &mut it.patches) {
+            copy(&mut patch.data);
+        }
+    }
+}
+
 /// A unit that was started again does not know what it has deleted, so such bytes look lost.
 fn is_outdated(code: Code) -> bool {
     matches!(code, Code::Denied | Code::Trimmed | Code::Lost)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_kept_entry_frees_the_buffer_of_its_answer() {
+        let buffer = Bytes::from(vec![1, 2, 3, 4]);
+        let patches = vec![v1::Patch {
+            data: buffer.slice(..1),
+            ..v1::Patch::default()
+        }];
+        let wire = v1::Entry {
+            kind: v1::Kind::File as i32,
+            name: buffer.slice(1..2),
+            capabilities: vec![buffer.slice(2..3)],
+            content: Some(v1::Content {
+                inline: buffer.slice(3..),
+                patches: Some(Box::new(v1::Patches { patches })),
+                ..v1::Content::default()
+            }),
+            ..v1::Entry::default()
+        };
+        let mut entry = Entry::from_wire(wire).unwrap();
+        unshare(&mut entry);
+        assert!(buffer.is_unique());
+        assert_eq!(entry.name, buffer.slice(1..2));
+    }
 }
