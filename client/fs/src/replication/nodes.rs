@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use dfs_wire::v1::answer::Body;
 use dfs_wire::v1::request::Op;
 use dfs_wire::v1::{NamedPinKind, StreamKey, StreamPlace, StreamRow};
@@ -45,7 +46,7 @@ impl Rows {
         if remembered.len() == REMEMBERED_MAX {
             remembered.clear();
         }
-        remembered.insert((side, inode), copies);
+        remembered.insert((side, inode), copies.map(|row| row.map(unshared)));
     }
 
     /// Notes what one cluster has for a key from now on.
@@ -55,9 +56,17 @@ impl Rows {
             .get_mut()
             .get_mut(&(side_of(key), key.inode))
         {
-            copies[side as usize] = row;
+            copies[side as usize] = row.map(unshared);
         }
     }
+}
+
+/// Copies the names of a row. A slice would keep the receive buffer, with the contents of small files in it.
+fn unshared(mut row: StreamRow) -> StreamRow {
+    for place in &mut row.places {
+        place.name = Bytes::copy_from_slice(&place.name);
+    }
+    row
 }
 
 /// An inode in the state that the stream has read.
@@ -283,5 +292,24 @@ impl Decision<'_> {
         };
         let name = place.name.clone();
         Ok(parent.map(|parent| StreamPlace { parent, name }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn remembered_rows_free_the_buffers_of_their_answers() {
+        let (mut rows, buffer) = (Rows::default(), Bytes::from(vec![1, 2]));
+        let row = || {
+            let (mut row, name) = (empty_row(Side::Source, 7), buffer.slice(..1));
+            row.places.push(StreamPlace { parent: 1, name });
+            Some(row)
+        };
+        rows.remember(Side::Source, 7, [row(), row()]);
+        rows.written(Side::Target, key(Side::Source, 7), row());
+        assert!(buffer.is_unique());
+        assert_eq!(rows.remembered(Side::Source, 7), row());
     }
 }
