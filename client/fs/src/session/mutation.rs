@@ -73,6 +73,7 @@ impl Session {
             let is_lock = sets_lock(&op);
             if is_lock && grant.session != 0 && !grant.slots.unanswered_locks().is_empty() {
                 act_for(None, Box::pin(self.settle_locks(&grant, deadline))).await?;
+                grant = self.newest_of(&grant);
             }
             let mut mutation = self.begin(&grant, op, deadline).await?;
             mutation.slot.has_unanswered_lock = is_lock;
@@ -131,10 +132,13 @@ impl Session {
         let mut last_attempt = grant.slots.settling.lock().await;
         let session = grant.session;
         for (slot, seq) in grant.slots.unanswered_locks() {
+            if self.has_ended(session) {
+                break;
+            }
             let sent = Sent { session, slot, seq };
             let mut mutation = self.begin_empty(grant, sent, deadline).await?;
             mutation.attempt = mutation.attempt.max(*last_attempt);
-            let outcome = mutation.run(self, grant.clone()).await;
+            let outcome = mutation.run(self, self.newest_of(grant)).await;
             *last_attempt = mutation.attempt;
             if let Outcome::Refused(why) | Outcome::Unknown(why) = outcome {
                 if asks_again(why.code()) {
@@ -147,6 +151,14 @@ impl Session {
             grant.slots.note_settled(slot, seq);
         }
         Ok(())
+    }
+
+    /// Returns the newest grant of the same session. An older one may name a silent primary, which costs a whole timeout.
+    fn newest_of(&self, grant: &Grant) -> Grant {
+        match &self.state.borrow().granted {
+            Some(Ok(newest)) if newest.session == grant.session => newest.clone(),
+            _ => grant.clone(),
+        }
     }
 
     async fn begin_empty(

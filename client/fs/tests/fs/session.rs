@@ -561,3 +561,18 @@ async fn a_delayed_lock_does_not_take_effect_after_its_unlock() {
     cluster.env.sleep(Duration::from_secs(10)).await;
     assert_eq!(cluster.state.lock().namespace.mutations, mutations);
 }
+
+#[tokio::test(start_paused = true)]
+async fn unanswered_locks_wait_for_a_silent_primary_only_once() {
+    let cluster = Cluster::new();
+    let fs = cluster.fs().await;
+    fs.session().await.unwrap();
+    let silent = cluster.state.lock().primary;
+    cluster.state.lock().silent[silent] = true;
+    let unlock = |inode: u64| fs.unlock(log_path().tree(), inode, FileLock::default());
+    let unanswered = join_all((100..112).map(unlock));
+    let dropped = cluster.env.timeout(Duration::from_secs(1), unanswered);
+    assert!(dropped.await.is_err());
+    cluster.fail_over();
+    unlock(100).await.unwrap();
+}
