@@ -165,7 +165,12 @@ impl Mount {
         let uid = owners.user.meant(making.owner.uid);
         let is_root = making.owner.uid == 0 && self.options.restricted.is_none();
         let is_own = uid == entry.uid && permits(&entry, uid, &[], wanted_by(flags));
-        if !(entry.is_file() && (is_root || is_own)) {
+        // A pending release could end the new hold. Only `open` waits for it.
+        let is_releasing = self.with(|state| {
+            let file = state.files.get(&entry.inode);
+            file.is_some_and(|it| it.is_releasing && it.held_in.is_none())
+        });
+        if is_releasing || !(entry.is_file() && (is_root || is_own)) {
             return Err(Errno::ESTALE);
         }
         let file = Address::of_entry(self.tree(), &entry);
