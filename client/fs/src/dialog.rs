@@ -1,5 +1,6 @@
 //! Sends requests to materializers: chooses a materializer and a stream, and retries until the deadline.
 
+mod attempts;
 mod continuity;
 mod grants;
 mod kinds;
@@ -129,8 +130,19 @@ impl Dialog {
         slot: Option<v1::SlotUse>,
         deadline: Instant,
     ) -> Result<v1::Answer, Failed> {
-        waits_for(|| format!("the materializer at {address}"));
         let cell = self.link_cell(address);
+        self.ask_on(&cell, address, op, slot, deadline).await
+    }
+
+    async fn ask_on(
+        &self,
+        cell: &OnceCell<Link>,
+        address: &str,
+        op: Op,
+        slot: Option<v1::SlotUse>,
+        deadline: Instant,
+    ) -> Result<v1::Answer, Failed> {
+        waits_for(|| format!("the materializer at {address}"));
         let link = match cell.get() {
             Some(link) => link,
             None => {

@@ -10,6 +10,7 @@ use dfs_wire::v1::request::Op;
 use dfs_wire::{CONTROL_SHARD, Code, Refusal, v1};
 use tokio::time::Instant;
 
+use super::attempts::Attempts;
 use super::kinds::kind_of;
 use super::newest::Floor;
 use super::{Dialog, Pauses, Retried};
@@ -24,7 +25,8 @@ enum Patience {
 }
 
 /// A read that may be sent several times.
-struct Reading {
+struct Reading<'a> {
+    attempts: Attempts<'a>,
     shard: u64,
     patience: Patience,
     deadline: Instant,
@@ -61,6 +63,7 @@ impl Dialog {
     async fn read_with(&self, op: Op, patience: Patience) -> Result<v1::Answer, Refusal> {
         let mut pauses = Pauses::default();
         let mut reading = Reading {
+            attempts: Attempts::default(),
             shard: CONTROL_SHARD,
             patience,
             deadline: self.deadline(),
@@ -91,7 +94,7 @@ impl Dialog {
         &self,
         refusal: &Refusal,
         address: Option<String>,
-        reading: &mut Reading,
+        reading: &mut Reading<'_>,
     ) -> bool {
         let (Code::Lost | Code::Corrupt, Some(address), Patience::OneAttempt) =
             (refusal.code(), address, reading.patience)
@@ -105,7 +108,11 @@ impl Dialog {
         next.is_some_and(|next| !reading.lost_at.contains(&next))
     }
 
-    async fn read_once(&self, op: Op, reading: &mut Reading) -> Result<v1::Answer, Unanswered> {
+    async fn read_once<'a>(
+        &'a self,
+        op: Op,
+        reading: &mut Reading<'a>,
+    ) -> Result<v1::Answer, Unanswered> {
         let (shard, patience, deadline) = (reading.shard, reading.patience, reading.deadline);
         let attempt = self.config.attempt_timeout.min(self.left(deadline));
         let limit = || match patience {
@@ -116,17 +123,23 @@ impl Dialog {
             Some(address) => address,
             None => Box::pin(self.place_within(shard, limit(), patience)).await?,
         };
-        let asked = self.ask_at(&address, op, None, deadline);
-        let refusal = match self.env.timeout(limit(), asked).await {
-            Ok(Ok(mut answer)) => match answer.body.take() {
+        reading.attempts.add(self, &address, op, deadline);
+        let asked = std::future::poll_fn(|cx| reading.attempts.poll_next(cx));
+        let (address, answered) = match self.env.timeout(limit(), asked).await {
+            Ok((address, answered)) => (address, Some(answered)),
+            Err(_) => (address, None),
+        };
+        reading.attempts.prune(self);
+        let refusal = match answered {
+            Some(Ok(mut answer)) => match answer.body.take() {
                 Some(Body::Refusal(refusal)) => reading.retried.refused(self, refusal),
                 body if self.newest.admits(answer.lsn, &mut reading.floor) => {
                     return Ok(v1::Answer { body, ..answer });
                 }
                 _ => self.older(&address, answer.lsn, &reading.floor),
             },
-            Ok(Err(failed)) => failed.into_refusal(),
-            Err(_) => match patience {
+            Some(Err(failed)) => failed.into_refusal(),
+            None => match patience {
                 Patience::OneAttempt => silent(&address),
                 Patience::WholeRequest => {
                     return Err(Unanswered::TimeIsUp(silent("the materializer")));

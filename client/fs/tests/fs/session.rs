@@ -499,6 +499,16 @@ async fn a_read_goes_elsewhere_when_one_is_silent_and_ends_when_both_are() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_read_accepts_a_late_answer_and_asks_each_replica_once() {
+    let cluster = Cluster::new();
+    let fs = cluster.fs().await;
+    cluster.state.lock().next_connection_hangs = true;
+    cluster.state.lock().fate_of_reads = Some(Fate::DelayAnswer(14_000));
+    fs.stat(&Address::root(0), When::Head).await.unwrap();
+    assert_eq!(cluster.count("stat"), 2);
+}
+
+#[tokio::test(start_paused = true)]
 async fn what_one_replica_has_lost_another_may_have() {
     for ill in [0, 1] {
         let cluster = Cluster::new();

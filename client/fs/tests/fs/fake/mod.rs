@@ -52,6 +52,8 @@ pub(crate) struct State {
     pub(crate) chance: Option<Chance>,
     /// Does not answer at all.
     pub(crate) silent: [bool; 2],
+    /// The fate of all requests that are not mutations; without it, they are served.
+    pub(crate) fate_of_reads: Option<Fate>,
     /// Refuses every read so.
     pub(crate) ill: [Option<Code>; 2],
     /// Its reads are about a state that is so many records old.

@@ -65,7 +65,7 @@ impl Serving {
             return None;
         }
         let Some(used) = &request.slot else {
-            return Some(Fate::Serve);
+            return Some(state.fate_of_reads.unwrap_or(Fate::Serve));
         };
         state.slots.sending(used);
         if let Some(fate) = state.fates.pop_front() {
