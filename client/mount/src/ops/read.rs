@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use dfs_fs::{Code, FileVersion, When};
+use dfs_fs::{Code, Entry, FileVersion, When};
 use fuser::Errno;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
@@ -45,6 +45,26 @@ impl Block {
     }
 }
 
+/// Detects that a file is no longer read. On a narrow link, one read or block takes many ticks.
+#[derive(Default)]
+struct Activity {
+    running: Arc<()>,
+    is_idle: bool,
+}
+
+impl Activity {
+    /// Counts a read or a load as running until the result is dropped.
+    fn begin(&mut self) -> Arc<()> {
+        self.is_idle = false;
+        self.running.clone()
+    }
+
+    /// Returns true if nothing has run since the last call.
+    fn tick(&mut self) -> bool {
+        std::mem::replace(&mut self.is_idle, Arc::strong_count(&self.running) == 1)
+    }
+}
+
 /// Reads one version of an open file.
 pub(crate) struct Reader {
     version: Arc<FileVersion>,
@@ -53,15 +73,15 @@ pub(crate) struct Reader {
     /// The end of the last read, and the bytes that were read in order before it.
     next: u64,
     run: u64,
-    is_idle: bool,
+    activity: Activity,
     /// The cluster no longer finds the file, and this is the last version that the mount has seen.
     is_last: bool,
 }
 
 impl Reader {
-    /// Frees the blocks if there was no read since the last call.
+    /// Frees the blocks if no read or load has run since the last call.
     pub(crate) fn rest(&mut self) {
-        if std::mem::replace(&mut self.is_idle, true) {
+        if self.activity.tick() {
             self.blocks.clear();
         }
     }
@@ -74,7 +94,7 @@ impl Reader {
         }
         let is_in_order = self.run >= NEAR_BYTES;
         self.run += range.end - range.start;
-        (self.next, self.is_idle) = (range.end, false);
+        self.next = range.end;
         self.blocks.retain(|it| it.end() + NEAR_BYTES > range.start);
         let ahead = AHEAD_BYTES_MAX.min(2 * self.run);
         let until = self.version.entry().size.min(range.end + ahead);
@@ -84,9 +104,10 @@ impl Reader {
             let Ok(room) = mount.blocks_ahead.clone().try_acquire_owned() else {
                 break;
             };
-            let version = self.version.clone();
+            let (version, running) = (self.version.clone(), self.activity.begin());
             let task = mount.spawn("read ahead", async move {
                 let read = Box::pin(version.read_parts(start..start + BLOCK_BYTES)).await;
+                drop(running);
                 Some(Loaded {
                     parts: read.ok()?.into(),
                     _room: Arc::new(room),
@@ -137,10 +158,11 @@ impl Mount {
         }
         // The unsaved bytes are taken first. What is missing among them was stored before the version is chosen (MOUNT-M2).
         let overlay = self.with(|it| it.file(ino).map(|it| it.unsaved.overlay(range.clone())))?;
-        let (version, blocks) = {
+        let (version, blocks, _running) = {
             let mut slot = waits.reader.lock().await;
             let reader = self.newest(ino, &mut slot).await?;
-            (reader.version.clone(), reader.advance(self, &range))
+            let blocks = reader.advance(self, &range);
+            (reader.version.clone(), blocks, reader.activity.begin())
         };
         let stored = match from_blocks(blocks, range.clone()).await {
             Some(bytes) => bytes,
@@ -196,7 +218,8 @@ impl Mount {
                 })
             })
         };
-        if let Some(reader) = slot.take().filter(is_valid) {
+        let mut former = slot.take();
+        if let Some(reader) = former.take_if(|it| is_valid(&*it)) {
             return Ok(slot.insert(reader));
         }
         let place = self.place(ino)?;
@@ -217,13 +240,34 @@ impl Mount {
                 state.table.set_gone(ino);
             }
         });
+        // The loss of a watch does not change the file, so its blocks need not be loaded again.
+        let id = |it: &Entry| (it.inode, it.lsn, it.log_time_us, it.size, it.crc32c);
+        if let Some(mut reader) = former.filter(|it| id(it.version.entry()) == id(version.entry()))
+        {
+            (reader.version, reader.is_last) = (Arc::new(version), is_last);
+            return Ok(slot.insert(reader));
+        }
         Ok(slot.insert(Reader {
             version: Arc::new(version),
             blocks: VecDeque::new(),
             next: 0,
             run: 0,
-            is_idle: false,
+            activity: Activity::default(),
             is_last,
         }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Activity;
+
+    #[test]
+    fn a_file_is_idle_only_a_whole_tick_after_its_last_load() {
+        let mut activity = Activity::default();
+        let running = activity.begin();
+        assert!((0..5).all(|_| !activity.tick()));
+        drop(running);
+        assert_eq!([activity.tick(), activity.tick()], [false, true]);
     }
 }
