@@ -190,6 +190,7 @@ impl Way for Get {
     type Directory = Directory;
     type Cursor = Bytes;
     type File = Entry;
+    const LISTS_CONTENTS: bool = true;
 
     fn tally(&self) -> &Tally {
         &self.tally

@@ -4,17 +4,31 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use dfs_env::{Env, Task, TaskEnd};
 use dfs_rpc::trace::carried;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use tokio::time::Instant;
 
 use super::tally::Tally;
 
 /// The number of directories that are made and listed at the same time. Each may hold a page of contents.
 const EXPANDING_MAX: usize = 16;
+/// Listings with contents begin with this number, and return to it on a narrow link.
+const EXPANDING_MIN: usize = 2;
+/// A slower listing is close to the 3 s after which another replica is asked for the same bytes.
+const EXPANDS_WITHIN: Duration = Duration::from_secs(2);
+
+/// Returns how many listings with contents may run after one has taken this time.
+fn next_window(window: usize, took: Duration) -> usize {
+    match took <= EXPANDS_WITHIN {
+        true => EXPANDING_MAX.min(window + 1),
+        false => EXPANDING_MIN.max(window / 2),
+    }
+}
 
 /// A direction of a transfer. Each method reports its own failures to the tally.
 #[async_trait]
@@ -23,6 +37,8 @@ pub(crate) trait Way: Send + Sync + 'static {
     /// The position in the listing of a directory.
     type Cursor: Send + 'static;
     type File: Send + 'static;
+    /// Listings carry contents over the network, so many at once can fill a link.
+    const LISTS_CONTENTS: bool = false;
 
     fn tally(&self) -> &Tally;
 
@@ -58,7 +74,7 @@ struct Node<W: Way> {
 }
 
 enum Done<W: Way> {
-    Expanded(u64, Option<Batch<W>>),
+    Expanded(u64, Instant, Option<Batch<W>>),
     Transferred(u64),
     Finished(u64),
 }
@@ -75,6 +91,8 @@ struct Schedule<W: Way> {
     to_transfer: VecDeque<(u64, W::File)>,
     to_finish: Vec<u64>,
     expanding: usize,
+    /// The present limit of `expanding`.
+    window: usize,
     running: FuturesUnordered<Aborting<Done<W>>>,
 }
 
@@ -90,6 +108,10 @@ pub(crate) async fn run<W: Way>(env: &Env, way: Arc<W>, root: W::Directory, jobs
         to_transfer: VecDeque::new(),
         to_finish: Vec::new(),
         expanding: 0,
+        window: match W::LISTS_CONTENTS {
+            true => EXPANDING_MIN,
+            false => EXPANDING_MAX,
+        },
         running: FuturesUnordered::new(),
     };
     schedule.add_directory(root, None);
@@ -143,7 +165,7 @@ impl<W: Way> Schedule<W> {
     }
 
     fn may_expand(&self) -> bool {
-        self.to_transfer.len() < self.jobs && self.expanding < EXPANDING_MAX
+        self.to_transfer.len() < self.jobs && self.expanding < self.window
     }
 
     fn spawn_expand(&mut self, id: u64, cursor: Option<W::Cursor>) {
@@ -152,7 +174,8 @@ impl<W: Way> Schedule<W> {
         };
         let (way, directory) = (self.way.clone(), node.directory.clone());
         self.expanding += 1;
-        let expand = async move { Done::Expanded(id, way.expand(&directory, cursor).await) };
+        let begun = self.env.now();
+        let expand = async move { Done::Expanded(id, begun, way.expand(&directory, cursor).await) };
         self.running
             .push(Aborting(self.env.spawn("expand", carried(expand))));
     }
@@ -185,8 +208,11 @@ impl<W: Way> Schedule<W> {
 
     fn take(&mut self, done: Done<W>) {
         match done {
-            Done::Expanded(id, batch) => {
+            Done::Expanded(id, begun, batch) => {
                 self.expanding -= 1;
+                if W::LISTS_CONTENTS {
+                    self.window = next_window(self.window, self.env.now() - begun);
+                }
                 let is_begun = self.nodes.get(&id).is_some_and(|node| node.is_begun);
                 match batch {
                     Some(batch) => self.take_batch(id, batch),
@@ -288,6 +314,15 @@ mod tests {
 
         async fn finish(&self, (): &()) {
             self.done.lock().push("finished".into());
+        }
+    }
+
+    #[test]
+    fn listings_fit_the_link() {
+        for (page_ms, expected) in [(1, 16..=16), (400, 3..=6), (2500, 2..=2)] {
+            let took = |window: usize| Duration::from_millis(page_ms * window as u64);
+            let window = (0..50).fold(EXPANDING_MIN, |it, _| next_window(it, took(it)));
+            assert!(expected.contains(&window), "{page_ms} ms: {window}");
         }
     }
 
