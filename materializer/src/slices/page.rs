@@ -165,7 +165,12 @@ impl Filling {
         space: Keyspace,
         existed: impl Fn(&Bytes) -> Result<bool, ViewError>,
     ) -> Result<(), ViewError> {
-        for row in stored.scan(space, &self.keys.start, &self.keys.end) {
+        // Moves, measurements and comparisons ask for the longest pages.
+        let found = match self.rows_max == ROWS_MAX as usize {
+            true => stored.scan_once(space, &self.keys.start, &self.keys.end),
+            false => stored.scan(space, &self.keys.start, &self.keys.end),
+        };
+        for row in found {
             let (key, row) = row?;
             let is_full = self.rows.len() >= self.rows_max || self.bytes >= self.bytes_max;
             if self.scanned == ROWS_MAX || is_full && (!self.ends_at_entry || keys::is_entry(&key))
@@ -258,4 +263,28 @@ pub(crate) fn agree(
         _ => begins.eq(&short.rows),
     };
     is_equal.then_some(short)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::view::{LsmView, View};
+
+    #[test]
+    fn only_short_pages_stay_in_memory() {
+        let directory = tempfile::tempdir().unwrap();
+        let part = Part::whole(LsmView::open(directory.path()).unwrap().snapshot());
+        let (from, to) = keys::names_from(0, 7, &[]);
+        for (rows_max, stays) in [(ROWS_MAX, false), (64, true)] {
+            let wanted = Wanted {
+                space: Keyspace::Head,
+                keys: from.clone().into()..to.clone().into(),
+                lsn: 0,
+                rows_max,
+            };
+            page(&part, &wanted.request()).unwrap().unwrap();
+            let remembered = part.rows.scan_remembered(Keyspace::Head, &from, &to);
+            assert_eq!(remembered.is_some(), stays);
+        }
+    }
 }

@@ -9,18 +9,21 @@
 //!   died. So every batch first waits until there is space ([`LsmView::make_room`]).
 //! - A commit, a read and a drop may each wait for the disk. So the async runtime may read only the remembered part of
 //!   a snapshot, and the database is closed on a separate thread when its last user drops it.
-use super::open_snapshots::OpenSnapshots;
+mod open_snapshots;
+mod opening;
+
 use super::remembered::Remembered;
 use super::write_buffer::{Change, WriteBuffer};
 use super::{
     FirstRows, Keyspace, Layer, Read, STAMP_BYTES, STAMP_KEY, Scan, Snapshot, Stamp, View,
-    ViewError, agree,
+    ViewError,
 };
 use super::{merged, progress};
 use bytes::Bytes;
 use dfs_env::{DiskFailure, drop_on_thread, hold_thread};
-use fjall::config::PartitioningPolicy;
-use fjall::{AbstractTree, Database, KeyspaceCreateOptions, PersistMode, Readable};
+use fjall::{AbstractTree, Database, PersistMode, Readable};
+use open_snapshots::OpenSnapshots;
+use opening::open_whole;
 use parking_lot::{Mutex, MutexGuard};
 use std::io::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -29,18 +32,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// The first worker only flushes, and there is one more for each keyspace. In fjall 3.1.13 the first one puts requests
-/// for compactions back into the queue in a loop, so it takes a whole core whenever all others are busy. With a single
-/// worker, fjall deadlocks during fast writes.
-const WORKER_THREADS: usize = Keyspace::ALL.len() + 1;
-/// The cache for blocks that were read from disk. A small machine has this much memory in addition to the memtables.
-const CACHE_BYTES: u64 = 24 << 20;
-/// The size of a memtable in each keyspace. Two or three of the five keyspaces are busy, with two generations each,
-/// so the total is less than 64 MiB.
-const MEMTABLE_BYTES: u64 = 8 << 20;
-/// When the journals are this large, quiet keyspaces are flushed too, so that old journals can go. A start reads all
-/// journals, and may keep their rows in memory. fjall allows no smaller limit.
-const JOURNALS_BYTES: u64 = 64 << 20;
 /// The size of the batches that may wait in memory. The fold stops while fjall takes them, so a larger buffer delays the
 /// slowest requests.
 const BUFFER_BYTES_MAX: usize = 32 << 10;
@@ -56,8 +47,6 @@ const ROOM_EVERY: Duration = Duration::from_millis(5);
 /// After this many checks without space, the store is given up. This takes 20 s in which the process runs. The role
 /// ends after 30 s if a call does not return, but it cannot end the thread, which would keep the store open.
 const ROOM_LOOKS: u32 = 4000;
-/// How long the previous user of the store may take to close it, in steps.
-const CLOSING: (u32, Duration) = (50, Duration::from_millis(100));
 /// If a store was poisoned this many times, the next open reads all of it. A worker that reads a damaged table
 /// poisons the store each time, and perhaps nothing else ever reads that table.
 const POISONED_MAX: u64 = 3;
@@ -338,79 +327,6 @@ fn is_busy(space: &fjall::Keyspace) -> bool {
     space.tree.sealed_memtable_count() > SEALED_MAX || space.tree.l0_run_count() > RUNS_MAX
 }
 
-fn open_whole(path: &Path, is_temporary: bool) -> Result<(Open, Stamp), ViewError> {
-    check_made(path).map_err(|error| of(&error.into()))??;
-    let database = open_database(path, is_temporary)?;
-    let mut spaces = Vec::with_capacity(Keyspace::ALL.len());
-    for space in Keyspace::ALL {
-        let opened = database.keyspace(space.name(), keyspace_options);
-        spaces.push(opened.map_err(|error| of(&error))?);
-    }
-    let spaces: [fjall::Keyspace; 5] = spaces
-        .try_into()
-        .map_err(|_| ViewError::Format("keyspaces".into()))?;
-    let snapshot = database.snapshot();
-    let mut found = Vec::with_capacity(spaces.len());
-    for space in Keyspace::ALL {
-        let stamp = snapshot.get(&spaces[space as usize], STAMP_KEY);
-        found.push((space, stamp.map_err(|error| of(&error))?.map(Bytes::from)));
-    }
-    let stamp = agree(&found)?;
-    Ok((Open { database, spaces }, stamp))
-}
-
-/// Divides the filters and indexes of all tables that compactions write. Those of a large table do not fit into the cache
-/// as a whole, so every lookup would read and check megabytes. A store keeps the options that it was made with.
-fn keyspace_options() -> KeyspaceCreateOptions {
-    KeyspaceCreateOptions::default()
-        .max_memtable_size(MEMTABLE_BYTES)
-        .filter_block_partitioning_policy(PartitioningPolicy::new([false, true]))
-        .index_block_partitioning_policy(PartitioningPolicy::new([false, true]))
-}
-
-/// Refuses a store with damage that fjall does not notice, or that would end the process.
-///
-/// fjall writes its version last. If there is no version, the store was never finished, and fjall would use it as a
-/// new store that contains all the old tables. If a directory among its keyspaces is not a keyspace, fjall panics
-/// while it holds a lock. Its own drop then panics too, so the process would abort.
-fn check_made(path: &Path) -> std::io::Result<Result<(), ViewError>> {
-    if !path.try_exists()? || std::fs::read_dir(path)?.next().is_none() {
-        return Ok(Ok(()));
-    }
-    let refused = |what: &str| Ok(Err(ViewError::Format(what.into())));
-    if !path.join("version").try_exists()? {
-        return refused("it was not created completely");
-    }
-    for entry in std::fs::read_dir(path.join("keyspaces"))? {
-        let entry = entry?;
-        let is_keyspace = entry
-            .file_name()
-            .to_str()
-            .is_some_and(|name| name.parse::<u64>().is_ok());
-        if entry.file_type()?.is_dir() && !is_keyspace {
-            return refused("it has a directory that does not belong to fjall");
-        }
-    }
-    Ok(Ok(()))
-}
-
-/// Opens the database. The previous one may still be closing on a separate thread.
-fn open_database(path: &Path, is_temporary: bool) -> Result<Database, ViewError> {
-    let (steps, step) = CLOSING;
-    for _ in 0..steps {
-        let builder = Database::builder(path).worker_threads(WORKER_THREADS);
-        let builder = builder
-            .max_journaling_size(JOURNALS_BYTES)
-            .temporary(is_temporary);
-        match builder.cache_size(CACHE_BYTES).open() {
-            Err(fjall::Error::Locked) => hold_thread(step),
-            opened => return opened.map_err(|error| of(&error)),
-        }
-    }
-    let what = "an earlier call to its disk has not returned, or another process is using it";
-    Err(ViewError::InUse(what.into()))
-}
-
 /// Distinguishes three cases: a damaged store, a disk that does not work now, and a process that lacks something.
 fn of(error: &fjall::Error) -> ViewError {
     // fjall prints the names of its types, and the operating system has a sentence.
@@ -603,17 +519,24 @@ impl Read for Version {
     }
 
     fn scan<'a>(&'a self, space: Keyspace, from: &[u8], to: &[u8]) -> Scan<'a> {
+        let rows = self.scan_once(space, from, to);
+        if space != Keyspace::Head || from >= to {
+            return rows;
+        }
+        self.base
+            .store
+            .remembered
+            .watch(rows, from, to, self.number)
+    }
+
+    fn scan_once<'a>(&'a self, space: Keyspace, from: &[u8], to: &[u8]) -> Scan<'a> {
         if from >= to {
             return Box::new(std::iter::empty());
         }
         let (base, store) = (&self.base, &self.base.store);
         let rows = base.snapshot.range(&store.spaces[space as usize], from..to);
         let rows = Box::new(rows.map(|guard| store.row(guard)));
-        let rows = merged::scan(base.buffer.ascending(space, from, to, self.number), rows);
-        if space != Keyspace::Head {
-            return rows;
-        }
-        store.remembered.watch(rows, from, to, self.number)
+        merged::scan(base.buffer.ascending(space, from, to, self.number), rows)
     }
 
     fn scan_remembered<'a>(

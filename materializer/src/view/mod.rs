@@ -9,7 +9,6 @@ mod layer;
 mod lsm;
 mod memory;
 pub(crate) mod merged;
-mod open_snapshots;
 mod pages;
 mod part;
 mod progress;
@@ -205,6 +204,10 @@ pub trait Read {
     fn evict(&self, _: Keyspace, _: &[u8]) {}
     /// Returns the rows with `from` ≤ key < `to`.
     fn scan<'a>(&'a self, space: Keyspace, from: &[u8], to: &[u8]) -> Scan<'a>;
+    /// Does the same for background work, whose rows must not displace the listings in memory.
+    fn scan_once<'a>(&'a self, space: Keyspace, from: &[u8], to: &[u8]) -> Scan<'a> {
+        self.scan(space, from, to)
+    }
     /// Returns the first rows of `scan` without waiting for a disk. Returns `None` if only `scan` can find them.
     fn scan_remembered<'a>(&'a self, _: Keyspace, _: &[u8], _: &[u8]) -> Option<FirstRows<'a>> {
         None
@@ -325,7 +328,7 @@ pub trait View: Send + Sync {
     /// Applies all writes of the layer and the stamp, or nothing. They are visible immediately, but survive the
     /// end of the process, or of this view, only after `persist`.
     fn commit(&self, batch: Layer, stamp: Stamp) -> Result<(), ViewError>;
-    /// Makes every batch committed before this call durable. Blocks on the disk.
+    /// Makes every batch committed before this call durable, and frees what no snapshot reads. Blocks on the disk.
     fn persist(&self) -> Result<(), ViewError>;
     /// Deletes rows that nothing folds or reads any more. This can be called from any thread, at the same time as the
     /// one writer. If some rows still exist after a crash, this does no harm.

@@ -77,7 +77,7 @@ pub(super) fn rows_in(
     is_unneeded: impl Fn(&Bytes, &Bytes) -> Result<bool, ViewError>,
 ) -> Result<(Vec<(Bytes, u64)>, Bytes), ViewError> {
     let mut found = Vec::new();
-    for (seen, row) in stored.scan(space, &keys.start, &keys.end).enumerate() {
+    for (seen, row) in stored.scan_once(space, &keys.start, &keys.end).enumerate() {
         let (key, row) = row?;
         if seen == DELETED_AT_ONCE {
             return Ok((found, key));
