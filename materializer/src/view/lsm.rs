@@ -9,6 +9,7 @@
 //!   died. So every batch first waits until there is space ([`LsmView::make_room`]).
 //! - A commit, a read and a drop may each wait for the disk. So the async runtime may read only the remembered part of
 //!   a snapshot, and the database is closed on a separate thread when its last user drops it.
+mod compaction;
 mod open_snapshots;
 mod opening;
 
@@ -199,7 +200,7 @@ impl LsmView {
     /// nobody else writes.
     ///
     /// There are two waits, one for other writers and one for fjall's workers. Both have a limit, because the disk
-    /// may not answer.
+    /// may not answer. If the workers are idle, this thread compacts in their place.
     fn make_room(&self) -> Result<MutexGuard<'_, ()>, ViewError> {
         let mut held = None;
         for _ in 0..self.room_looks {
@@ -217,6 +218,8 @@ impl LsmView {
             // This call writes nothing, and is refused if a worker has died.
             let alive = self.store.database.persist(PersistMode::Buffer);
             alive.map_err(|error| self.failed(&error))?;
+            let reduced = self.store.reduce_runs();
+            reduced.map_err(|error| self.failed(&error))?;
             hold_thread(ROOM_EVERY);
         }
         self.stalled.store(true, Ordering::Relaxed);
