@@ -18,6 +18,8 @@ pub(super) const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 const OTHERS_WITHIN: Duration = Duration::from_millis(100);
 /// On a long link they have this many round trips instead. TCP, TLS, the handshake and the status take one each.
 const OTHERS_ROUND_TRIPS: u32 = 6;
+/// The leader that a follower names has this long, because the follower may be near and the leader distant.
+const NAMED_WITHIN: Duration = Duration::from_secs(1);
 
 /// Returns the sequencer that leads, or else one that answers.
 ///
@@ -38,15 +40,21 @@ pub(super) async fn search(
     let (mut follower, mut later) = (None, None);
     let mut last = Refusal::new(Code::Unavailable, "sequencer", "no address is configured");
     let mut others_within = OTHERS_WITHIN;
+    let (named_until, mut heard) = (env.now() + NAMED_WITHIN, Vec::new());
     loop {
         let next = match (&follower, &later) {
             (None, None) => asking.next().await,
             _ => {
                 let next = env.timeout(others_within, asking.next()).await;
+                let may_wait = next.is_err() && later.is_none() && env.now() < named_until;
+                if may_wait && names_unheard_leader(env, follower.as_ref(), &heard).await {
+                    continue;
+                }
                 next.unwrap_or_default()
             }
         };
         if let Some(Ok(answered)) = &next {
+            heard.push(answered.address.clone());
             memory.forget_run_of_halted(&answered.status);
             others_within = others_within.max(answered.round_trip * OTHERS_ROUND_TRIPS);
         }
@@ -83,6 +91,21 @@ pub(super) async fn search(
             None => return later.or(follower).ok_or(last),
         }
     }
+}
+
+/// Returns true if the follower still names the same leader, and that one has not answered. The follower is asked again so
+/// that a vanished leader does not delay the search for its successor.
+async fn names_unheard_leader(env: &Env, follower: Option<&Answered>, heard: &[String]) -> bool {
+    let Some(follower) = follower else {
+        return false;
+    };
+    let named = &follower.status.leader_address;
+    if named.is_empty() || heard.contains(named) {
+        return false;
+    }
+    let within = OTHERS_WITHIN + follower.round_trip;
+    let again = env.timeout(within, follower.sequencer.status()).await;
+    matches!(again, Ok(Ok(status)) if status.leader_address == *named)
 }
 
 async fn ask(env: &Env, dial: &dyn Dial, address: String) -> Result<Answered, Refusal> {

@@ -29,6 +29,8 @@ struct Group {
     /// They answer nothing any more, and close no connection.
     silent: bool,
     round_trip: Duration,
+    /// The address that answers without a delay.
+    near: &'static str,
     /// How often it was asked for the end of the log.
     ends: u32,
     /// How often they were asked for their status.
@@ -48,9 +50,10 @@ struct Voter {
 }
 
 impl Town {
-    async fn delay(&self, round_trips: u32) {
+    async fn delay(&self, address: &str, round_trips: u32) {
         let time = self.group.lock().round_trip * round_trips;
-        if !time.is_zero() {
+        let is_near = self.group.lock().near == address;
+        if !time.is_zero() && !is_near {
             dfs_env::current().sleep(time).await;
         }
     }
@@ -70,7 +73,7 @@ impl Dial for Town {
             town: self.clone(),
             address: address.into(),
         };
-        self.delay(3).await;
+        self.delay(address, 3).await;
         voter.here()?;
         Ok(Arc::new(voter))
     }
@@ -94,7 +97,7 @@ fn unavailable(why: &str) -> Refusal {
 #[async_trait]
 impl Sequencer for Voter {
     async fn end(&self, _: &Caller, _: v1::EndRequest) -> Result<v1::EndAnswer, Refusal> {
-        self.town.delay(1).await;
+        self.town.delay(&self.address, 1).await;
         self.here()?;
         self.town.group.lock().ends += 1;
         if self.town.group.lock().silent {
@@ -108,7 +111,7 @@ impl Sequencer for Voter {
     }
 
     async fn status(&self) -> Result<v1::SequencerStatusAnswer, Refusal> {
-        self.town.delay(1).await;
+        self.town.delay(&self.address, 1).await;
         self.here()?;
         let mut group = self.town.group.lock();
         group.statuses += 1;
@@ -226,6 +229,18 @@ fn a_distant_leader_is_found_through_a_follower() {
         for _ in 0..5 {
             found.status().await.expect("a long link is no silence");
         }
+    });
+}
+
+#[test]
+fn a_distant_leader_is_found_beside_a_near_follower() {
+    SimWorld::run(1, |world| async move {
+        let (env, town, leading) = (world.node("client"), Town::default(), Leading::default());
+        town.becomes(&["a:1", "b:1", "c:1"]);
+        town.group.lock().round_trip = Duration::from_millis(150);
+        town.group.lock().near = "b:1";
+        let found = leading.find(&env, &town, &["b:1".into()]).await.unwrap();
+        assert!(found.status().await.unwrap().is_of_leader());
     });
 }
 
