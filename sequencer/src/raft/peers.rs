@@ -2,7 +2,7 @@
 use crate::raft::addresses::question;
 use crate::raft::exclusion::as_older;
 use crate::raft::standing::Standing;
-use crate::raft::timeouts::{HEARTBEAT_WITHIN, Timeouts, wait_for};
+use crate::raft::timeouts::{HEARTBEAT_WITHIN, Timeouts, hedged, wait_for};
 use crate::raft::wire::{
     entries_to_wire, log_id_of, outcome_of, place_of, vote_of, vote_request_to_wire, vote_to_wire,
     voted_of,
@@ -35,10 +35,10 @@ use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-/// Connecting takes a few round trips. An attempt that takes longer began while the voter was away.
-const CONNECT_WITHIN: Duration = Duration::from_millis(200);
+/// Connecting takes three round trips with TLS. This allows round trips as long as the lease.
+const CONNECT_WITHIN: Duration = Duration::from_millis(900);
 /// The time to connect to the voter or to search for it, before the first request.
-const REACH_WITHIN: Duration = Duration::from_secs(1);
+const REACH_WITHIN: Duration = Duration::from_millis(2_400);
 
 /// Followers learn at most this much later that an entry is committed. Under load, the next entry carries this
 /// information, which saves each follower every second message. Nothing waits for it: the leader answers all callers.
@@ -201,7 +201,7 @@ impl Shared {
     }
 
     async fn connect(&self, voter: u64, address: &str) -> Result<Arc<dyn Peer>, Refusal> {
-        let connecting = self.connector.peer(voter, address);
+        let connecting = hedged(&self.env, || self.connector.peer(voter, address));
         self.within(CONNECT_WITHIN, connecting).await
     }
 

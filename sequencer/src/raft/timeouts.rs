@@ -1,4 +1,7 @@
 //! The time-outs between voters. Those that include an fsync are derived from one value.
+use dfs_env::Env;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use std::cell::Cell;
 use std::fmt;
 use std::future::Future;
@@ -50,6 +53,19 @@ impl Timeouts {
         const STEP: Duration = Duration::from_millis(100);
         let doubled = STEP * ((1 << in_vain.min(10)) - 1);
         (FSYNCS * recent).max(doubled).min(2 * self.answer())
+    }
+}
+
+/// Starts further attempts until one ends, and returns its result. A slow attempt may have begun while the voter was away.
+/// It keeps running, because the link may only be long. The caller limits the time.
+pub(super) async fn hedged<F: Future>(env: &Env, attempt: impl Fn() -> F) -> F::Output {
+    const AGAIN_AFTER: Duration = Duration::from_millis(200);
+    let mut attempts = FuturesUnordered::new();
+    loop {
+        attempts.push(attempt());
+        if let Ok(Some(ended)) = env.timeout(AGAIN_AFTER, attempts.next()).await {
+            return ended;
+        }
     }
 }
 

@@ -136,6 +136,18 @@ fn voters_that_are_gone_are_looked_for_with_pauses() {
     });
 }
 
+#[test]
+fn voters_that_connect_slowly_elect_a_leader() {
+    SimWorld::run(5, |world| async move {
+        let mesh = Mesh::empty(&world);
+        mesh.set_connect_time(Duration::from_millis(450));
+        for voter in VOTERS {
+            mesh.start_voter(voter).await;
+        }
+        mesh.leader(&world.node("judge")).await;
+    });
+}
+
 /// Heartbeats, and checks whether a leader still leads, use existing streams.
 #[test]
 fn a_group_without_entries_opens_no_streams() {

@@ -33,6 +33,7 @@ struct State {
     streams: u64,
     /// The number of attempts to connect to an absent voter.
     in_vain: u64,
+    connect_time: Duration,
     /// Voters by address. Empty: voters can be reached at any address.
     places: BTreeMap<String, u64>,
 }
@@ -209,6 +210,10 @@ impl Mesh {
         self.state.lock().cut_off.insert(voter);
     }
 
+    pub(crate) fn set_connect_time(&self, time: Duration) {
+        self.state.lock().connect_time = time;
+    }
+
     pub(crate) fn heal(&self) {
         self.state.lock().cut_off.clear();
     }
@@ -301,6 +306,10 @@ impl PeerConnector for Ways {
             from: self.from,
             to: voter,
         };
+        let connect_time = self.mesh.state.lock().connect_time;
+        if !connect_time.is_zero() {
+            self.env.sleep(connect_time).await;
+        }
         way.travel().await;
         let running = self.mesh.state.lock().running.get(&voter).cloned();
         let Some((target, role)) = running.filter(|(env, _)| !env.is_crashed()) else {
