@@ -212,7 +212,9 @@ impl Runner {
             }
         };
         self.report.lock().delay.clear();
-        connected.map_err(|refusal| refusal.naming(format!("cannot use {target}")))
+        connected.map_err(|it| {
+            with_rebuilt_advice(it, &self.name).naming(format!("cannot use {target}"))
+        })
     }
 
     async fn run(&mut self, env: &Env) -> Result<Infallible, Refusal> {
@@ -238,6 +240,34 @@ impl Runner {
             if progress.is_idle {
                 Box::pin(stream.wait()).await;
             }
+        }
+    }
+}
+
+/// Adds the steps for a target that was rebuilt. The stream has not certainly ended: the target may only have moved, or have
+/// another version or certificate.
+fn with_rebuilt_advice(refusal: Refusal, name: &str) -> Refusal {
+    if refusal.code() != Code::Mismatch {
+        return refusal;
+    }
+    let advice = format!(
+        "{}. If the target has moved, run dfsctl repl resume {name} --peer PROFILE. If it was rebuilt, waiting does not \
+         help: remove its profile, add it again, and replace the stream as follows. {}",
+        refusal.get().advice,
+        Stream::advice_at_end(name)
+    );
+    refusal.advice(advice)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Code, Refusal, with_rebuilt_advice};
+
+    #[test]
+    fn a_new_stream_is_advised_for_another_cluster_but_not_for_an_outage() {
+        for (code, is_advised) in [(Code::Mismatch, true), (Code::Unavailable, false)] {
+            let refusal = with_rebuilt_advice(Refusal::new(code, "handshake", "it failed"), "s");
+            assert_eq!(refusal.get().advice.contains("repl delete s"), is_advised);
         }
     }
 }
