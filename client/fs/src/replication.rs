@@ -11,7 +11,7 @@
 //! - `write.rs`: makes it one record with the cursors (FOLD-V2); `run.rs`: sends several writes together
 //! - `transfer.rs`: brings the bytes of a file to the other cluster; `saving.rs`: continues that after an interruption
 //! - `conflicts.rs`: reports conflicts with their paths
-//! - `overlap.rs`: refuses a second stream for the same entries
+//! - `overlap.rs`: refuses a second stream for the same entries; `ring.rs`: stops a loop of conflicts
 //! - `retry.rs`: the size of a round, and the pauses after refusals
 //! - `stop.rs`: remembers that a refusal has stopped it; `explain.rs`: says what to do then
 
@@ -29,6 +29,7 @@ mod overlap;
 mod own_entries;
 mod retry;
 mod rights;
+mod ring;
 mod run;
 mod saving;
 mod spool;

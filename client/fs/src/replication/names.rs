@@ -49,6 +49,8 @@ pub(super) struct Decision<'a> {
     pub(super) sender: Side,
     /// The offset of the change in the backlog of the sender.
     pub(super) change_at: u64,
+    /// The clusters that the change has passed before the sender.
+    pub(super) via: &'a [u64],
     pub(super) attempt: Attempt,
 }
 
@@ -65,6 +67,7 @@ impl Stream {
             stream: self,
             sender,
             change_at: change.at,
+            via: &change.via,
             attempt: self.attempt.clone(),
         };
         let write = Box::pin(decision.next_write(change, before)).await?;

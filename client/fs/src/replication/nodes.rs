@@ -180,7 +180,7 @@ impl Stream {
         refusal.naming(what)
     }
 
-    async fn path_of(&self, side: Side, mut inode: u64) -> Option<String> {
+    pub(super) async fn path_of(&self, side: Side, mut inode: u64) -> Option<String> {
         let (end, mut names, mut seen) = (self.end(side), Vec::new(), BTreeSet::new());
         while inode != end.top_inode {
             let copies = self.copies(side, inode).await.ok()?;

@@ -15,6 +15,8 @@ use crate::address::{Address, MAIN_TREE};
 use crate::entry::Entry;
 use crate::when::When;
 
+/// Begins the suffix of a conflict name.
+pub(super) const CONFLICT_MARK: &str = ".conflict-";
 /// A conflict keeps this much of a name, so that the suffix fits.
 const KEPT_NAME_BYTES: usize = 200;
 /// The entries that are looked at in a directory that should be empty. With more, it stays in any case.
@@ -170,6 +172,7 @@ impl Decision<'_> {
         if placing.may_wait && (waiting.parts.names || !is_moved_later) {
             return Ok(None);
         }
+        Box::pin(self.check_ring(&taken)).await?;
         let write = if waiting.parts.names {
             let parent = placing.place.parent;
             Box::pin(self.give_way(&placing.own, placing.place.clone(), parent)).await?
@@ -279,7 +282,7 @@ impl Decision<'_> {
         }
         let mut number = node.inode();
         loop {
-            let suffix = format!(".conflict-{number}");
+            let suffix = format!("{CONFLICT_MARK}{number}");
             let name = [&from.name[..kept], suffix.as_bytes()].concat().into();
             let place = StreamPlace { parent, name };
             if self.end(node.side).entry_at(&place).await?.is_none() {

@@ -3,8 +3,10 @@
 use dfs_wire::shards::overlap;
 use dfs_wire::{Code, Refusal, v1};
 
+use super::end::End;
 use super::{Stream, StreamEnd};
 use crate::address::Address;
+use crate::fs::Fs;
 
 /// The pin of an existing stream in one cluster.
 #[derive(Clone)]
@@ -14,8 +16,8 @@ struct Existing {
     settings: v1::StreamSettings,
 }
 
-async fn existing(end: &StreamEnd) -> Result<Vec<Existing>, Refusal> {
-    let reports = Box::pin(end.fs.pins(v1::NamedPinKind::Stream)).await?;
+async fn existing(fs: &Fs) -> Result<Vec<Existing>, Refusal> {
+    let reports = Box::pin(fs.pins(v1::NamedPinKind::Stream)).await?;
     let pins = reports.value.into_iter().filter_map(|report| report.pin);
     // A stream that is partly deleted has no settings, and sends nothing.
     let readable = pins.filter_map(|pin| {
@@ -35,12 +37,12 @@ async fn between(
     target: &StreamEnd,
     is_wanted: impl Fn(&v1::StreamSettings) -> bool,
 ) -> Result<Vec<(Existing, Existing)>, Refusal> {
-    let mut in_source = Box::pin(existing(source)).await?;
+    let mut in_source = Box::pin(existing(&source.fs)).await?;
     in_source.retain(|it| is_wanted(&it.settings));
     if in_source.is_empty() {
         return Ok(Vec::new());
     }
-    let in_target = Box::pin(existing(target)).await?;
+    let in_target = Box::pin(existing(&target.fs)).await?;
     let pairs = in_source.into_iter().filter_map(|here| {
         let there = in_target.iter().find(|it| {
             it.settings.id == here.settings.id && it.settings.is_target != here.settings.is_target
@@ -75,11 +77,21 @@ impl Stream {
         source: &StreamEnd,
         target: &StreamEnd,
     ) -> Result<Option<(String, String)>, Refusal> {
-        let in_source = Box::pin(existing(source)).await?;
-        let in_target = Box::pin(existing(target)).await?;
+        let in_source = Box::pin(existing(&source.fs)).await?;
+        let in_target = Box::pin(existing(&target.fs)).await?;
         let of_source = with_third_cluster(&source.top, &in_source, &in_target);
         Ok(of_source.zip(with_third_cluster(&target.top, &in_target, &in_source)))
     }
+}
+
+/// Returns whether [`Stream::possible_ring`] still holds for the ends of an open stream.
+pub(super) async fn have_further_clusters([source, target]: &[End; 2]) -> Result<bool, Refusal> {
+    let in_source = Box::pin(existing(&source.fs)).await?;
+    let in_target = Box::pin(existing(&target.fs)).await?;
+    Ok(
+        with_third_cluster(&source.top, &in_source, &in_target).is_some()
+            && with_third_cluster(&target.top, &in_target, &in_source).is_some(),
+    )
 }
 
 /// Returns the name of a stream in `here` that overlaps `top`, and whose other end is not in `there`.

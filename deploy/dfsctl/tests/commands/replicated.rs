@@ -1,5 +1,6 @@
 //! Tests replication streams between two systems.
 mod ended;
+mod ring;
 
 use crate::backups::damage;
 use crate::consumers::rows;

@@ -49,7 +49,7 @@ pub(super) async fn of_ring(call: &Call, source: &StreamEnd, target: &StreamEnd)
     if let Ok(Some((here, there))) = Box::pin(Stream::possible_ring(source, target)).await {
         call.messages.note(&format!(
             "warning: this stream may close a ring with stream/{here} of the source and stream/{there} of the target. \
-             In a ring, one rename can create conflict copies without end\n  do: if other streams already connect both \
+             In a ring, one rename can create conflict copies and stop a stream\n  do: if other streams already connect both \
              directories, delete this one before users write. A chain of streams passes changes on"
         ));
     }
