@@ -19,7 +19,7 @@ use super::tally::Tally;
 const EXPANDING_MAX: usize = 16;
 /// Listings with contents begin with this number, and return to it on a narrow link.
 const EXPANDING_MIN: usize = 2;
-/// A slower listing is close to the 3 s after which another replica is asked for the same bytes.
+/// After 3 s, the client requests the same listing from another replica. So a listing should end well before that.
 const EXPANDS_WITHIN: Duration = Duration::from_secs(2);
 
 /// Returns how many listings with contents may run after one has taken this time.

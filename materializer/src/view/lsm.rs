@@ -617,4 +617,31 @@ mod tests {
         assert!(matches!(written, Err(ViewError::Failed(_))), "{written:?}");
         drop(one);
     }
+
+    #[test]
+    fn a_long_read_does_not_keep_later_writes_in_memory() {
+        let directory = tempfile::tempdir().unwrap();
+        let view = LsmView::open(directory.path()).unwrap();
+        let row = |lsn: u64| Some(Bytes::from(vec![lsn as u8; 10_000]));
+        let commit = |lsn: u64| {
+            let mut layer = Layer::default();
+            layer.set(Keyspace::History, b"key", row(lsn));
+            view.commit(
+                layer,
+                Stamp {
+                    lsn,
+                    ..Stamp::default()
+                },
+            )
+            .unwrap();
+            view.flush().unwrap();
+        };
+        commit(1);
+        let long = view.snapshot();
+        (2..=8).for_each(commit);
+        view.persist().unwrap();
+        let tree = &view.store.spaces[Keyspace::History as usize].tree;
+        assert!(tree.version_free_list_len() <= 2, "two snapshots are open");
+        assert_eq!(long.get(Keyspace::History, b"key").unwrap(), row(1));
+    }
 }
