@@ -189,7 +189,7 @@ impl Dialog {
         let mut links = self.links.lock();
         let is_usable = |known: &&KnownLink| match known.cell.get() {
             Some(link) => !link.is_ended(),
-            // A mutation keeps its silent attempt, whose connection may never open.
+            // A mutation does not poll its silent attempt while it waits for the keeper, so the keeper must not wait for that.
             None => self.env.now() - known.since < self.config.attempt_timeout,
         };
         if let Some(known) = links.get(address).filter(is_usable) {

@@ -293,13 +293,8 @@ impl Mutation {
                 return self.give_up(self.retried.why(&self.dialog, refusal));
             }
             if code != Code::Busy && code != Code::Void {
-                let deadline = self.deadline;
-                let granted = tokio::select! {
-                    biased;
-                    committed = self.late_success() => return Outcome::Committed(committed),
-                    granted = Box::pin(session.after(&grant, &refusal, deadline)) => granted,
-                };
-                grant = match granted {
+                // Late answers wait for the grant. Otherwise a lock could be reported although its session has ended.
+                grant = match Box::pin(session.after(&grant, &refusal, self.deadline)).await {
                     Ok(newer) if newer.nonce == self.nonce || self.unopened.is_some() => newer,
                     // FOLD-S1: the session has ended, but its results are kept.
                     Ok(newer) if self.may_have_happened() => Grant {
@@ -424,17 +419,6 @@ impl Mutation {
         });
         let silent = || Refusal::new(Code::TimedOut, "the primary", "it does not answer in time");
         listened.await.unwrap_or_else(|_| Err(silent()))
-    }
-
-    /// Polls the silent attempts until one succeeds. Other requests may wait for a stream that one of them is opening.
-    async fn late_success(&mut self) -> Committed {
-        while let Some(heard) = self.heard.next().await {
-            if let Ok(committed) = self.weigh(heard) {
-                return committed;
-            }
-            self.redirect = None; // the next attempt already has its route
-        }
-        std::future::pending().await
     }
 
     fn weigh(&mut self, heard: Heard) -> Result<Committed, Refusal> {

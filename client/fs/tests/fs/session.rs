@@ -231,21 +231,6 @@ async fn the_late_answer_of_an_earlier_attempt_counts() {
     assert_eq!(times(&fs, 1).await, 1);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_late_answer_counts_while_no_primary_renews_the_session() {
-    let cluster = Cluster::new();
-    let fs = cluster.fs().await;
-    fs.session().await.unwrap();
-    cluster.fates(&[Fate::DelayAnswer(4_000)]);
-    let silencing = async {
-        cluster.env.sleep(Duration::from_secs(1)).await;
-        cluster.state.lock().silent = [true; 2];
-    };
-    let at = log_path();
-    let (made, ()) = futures::join!(fs.mkdir(&at, None, false), silencing);
-    made.unwrap();
-}
-
 /// A refusal counts only from the last attempt: the first one's comes after the second was sent.
 #[tokio::test(start_paused = true)]
 async fn the_late_refusal_of_an_earlier_attempt_does_not() {
