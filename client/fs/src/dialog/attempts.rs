@@ -47,6 +47,10 @@ impl<'a> Attempts<'a> {
         });
     }
 
+    pub(super) fn addresses(&self) -> impl Iterator<Item = &String> {
+        self.0.iter().map(|it| &it.address)
+    }
+
     /// Removes an attempt that has ended, and returns its address and its result.
     pub(super) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<(String, Answered)> {
         for (index, attempt) in self.0.iter_mut().enumerate() {

@@ -105,7 +105,9 @@ impl Dialog {
             .await;
         reading.lost_at.insert(address);
         let next = self.places.known(reading.shard);
-        next.is_some_and(|next| !reading.lost_at.contains(&next))
+        // After a late refusal, the turn has passed the materializer whose answer is still to come.
+        let mut others = next.iter().chain(reading.attempts.addresses());
+        others.any(|it| !reading.lost_at.contains(it))
     }
 
     async fn read_once<'a>(

@@ -494,6 +494,19 @@ async fn a_read_accepts_a_late_answer_and_asks_each_replica_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_late_loss_does_not_end_a_read_that_another_replica_answers() {
+    for ill in [0, 1] {
+        let cluster = Cluster::new();
+        let fs = cluster.fs().await;
+        cluster.state.lock().ill[ill] = Some(Code::Lost);
+        cluster.state.lock().fate_of_reads = Some(Fate::DelayAnswer(4_000));
+        for _ in 0..4 {
+            fs.stat(&Address::root(0), When::Head).await.unwrap();
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn what_one_replica_has_lost_another_may_have() {
     for ill in [0, 1] {
         let cluster = Cluster::new();
