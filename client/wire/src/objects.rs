@@ -19,6 +19,8 @@ pub const EVENT_TARGET: &[u8] = b"s3-events";
 pub const POLICY: &str = "dfs.bucket.policy";
 /// The directory in a bucket for versions, uploads, and keys that have no path.
 pub const HIDDEN: &str = ".s3";
+/// The directory in [`HIDDEN`] that has the uploads.
+pub const UPLOADS: &str = "uploads";
 
 /// A key, as in S3.
 pub const KEY_BYTES_MAX: usize = 1024;

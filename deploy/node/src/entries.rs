@@ -1,4 +1,5 @@
 //! Names the entries that a process creates in its directory, and removes them. The user may keep other files there.
+use crate::config::RoleName;
 use crate::{access_file, directory, followed, restore, streams};
 use dfs_rpc::audit;
 use dfs_rpc::tls::SecurityDirectory;
@@ -61,8 +62,8 @@ fn is_own(name: &str) -> bool {
     let name = name
         .trim_start_matches(".new-")
         .trim_end_matches(".promoted");
-    let is_role = name.split_once('-').is_some_and(|(role, slot)| {
-        matches!(role, "materializer" | "sequencer" | "unit") && slot.parse::<u8>().is_ok()
-    });
+    let is_role = name
+        .split_once('-')
+        .is_some_and(|(role, slot)| role.parse::<RoleName>().is_ok() && slot.parse::<u8>().is_ok());
     is_role || OWN.contains(&name)
 }

@@ -1,7 +1,7 @@
 //! Turns keys into names of entries and back (FOLD-O1). These names are stored, so they must never change.
 use bytes::Bytes;
 use dfs_wire::limits::NAME_BYTES_MAX;
-use dfs_wire::objects::HIDDEN;
+use dfs_wire::objects::{HIDDEN, UPLOADS};
 
 /// A name in the hidden directory ends with the character that makes it at least this long.
 const CHUNK_BYTES: usize = 192;
@@ -29,7 +29,7 @@ impl Area {
         match self {
             Area::Keys => "keys",
             Area::Versions => "versions",
-            Area::Uploads => "uploads",
+            Area::Uploads => UPLOADS,
         }
     }
 }

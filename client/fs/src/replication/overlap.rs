@@ -1,4 +1,5 @@
-//! Refuses a new stream whose entries another stream already sends to the same cluster.
+//! Refuses a new stream whose entries another stream already sends to the same cluster. Also finds opposite streams
+//! and possible rings.
 
 use dfs_wire::shards::overlap;
 use dfs_wire::{Code, Refusal, v1};
@@ -77,21 +78,24 @@ impl Stream {
         source: &StreamEnd,
         target: &StreamEnd,
     ) -> Result<Option<(String, String)>, Refusal> {
-        let in_source = Box::pin(existing(&source.fs)).await?;
-        let in_target = Box::pin(existing(&target.fs)).await?;
-        let of_source = with_third_cluster(&source.top, &in_source, &in_target);
-        Ok(of_source.zip(with_third_cluster(&target.top, &in_target, &in_source)))
+        further_streams([&source.fs, &target.fs], [&source.top, &target.top]).await
     }
 }
 
 /// Returns whether [`Stream::possible_ring`] still holds for the ends of an open stream.
 pub(super) async fn have_further_clusters([source, target]: &[End; 2]) -> Result<bool, Refusal> {
-    let in_source = Box::pin(existing(&source.fs)).await?;
-    let in_target = Box::pin(existing(&target.fs)).await?;
-    Ok(
-        with_third_cluster(&source.top, &in_source, &in_target).is_some()
-            && with_third_cluster(&target.top, &in_target, &in_source).is_some(),
-    )
+    let found = further_streams([&source.fs, &target.fs], [&source.top, &target.top]).await?;
+    Ok(found.is_some())
+}
+
+async fn further_streams(
+    [source, target]: [&Fs; 2],
+    [source_top, target_top]: [&Address; 2],
+) -> Result<Option<(String, String)>, Refusal> {
+    let in_source = Box::pin(existing(source)).await?;
+    let in_target = Box::pin(existing(target)).await?;
+    let of_source = with_third_cluster(source_top, &in_source, &in_target);
+    Ok(of_source.zip(with_third_cluster(target_top, &in_target, &in_source)))
 }
 
 /// Returns the name of a stream in `here` that overlaps `top`, and whose other end is not in `there`.

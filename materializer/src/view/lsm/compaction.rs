@@ -9,19 +9,12 @@ impl Store {
     ///
     /// Workers look for a compaction only after a flush, and nothing is flushed while writers wait.
     pub(super) fn reduce_runs(&self) -> fjall::Result<()> {
-        match self
-            .spaces
-            .iter()
-            .find(|it| it.tree.l0_run_count() > RUNS_MAX)
-        {
-            Some(space) if self.database.active_compactions() == 0 => {
-                self.compact_once(space, Leveled::default())
-            }
-            _ => Ok(()),
-        }
-    }
-
-    fn compact_once(&self, space: &Keyspace, strategy: Leveled) -> fjall::Result<()> {
+        let is_crowded = |it: &&Keyspace| it.tree.l0_run_count() > RUNS_MAX;
+        let crowded = self.spaces.iter().find(is_crowded);
+        let Some(space) = crowded.filter(|_| self.database.active_compactions() == 0) else {
+            return Ok(());
+        };
+        let strategy = Leveled::default();
         let tracker = &self.database.supervisor.snapshot_tracker;
         let unread_below = tracker.get_seqno_safe_to_gc();
         Ok(space.tree.compact(Arc::new(strategy), unread_below)?)

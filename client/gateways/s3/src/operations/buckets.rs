@@ -6,7 +6,7 @@ use crate::errors::{Answer, error, refused};
 use crate::presign::REGION;
 use crate::visit::{BUCKET_MODE, Visit};
 use dfs_rpc::trace::carried;
-use dfs_wire::objects::HIDDEN;
+use dfs_wire::objects::{HIDDEN, UPLOADS};
 use dfs_wire::v1::change_object::Change;
 use dfs_wire::{Code, v1};
 use futures::TryStreamExt;
@@ -16,8 +16,6 @@ use std::sync::Arc;
 
 /// The buckets in one answer, as in S3.
 const BUCKETS_MAX: i32 = 10_000;
-/// The directory in [`HIDDEN`] that has the uploads.
-const UPLOADS: &str = "uploads";
 
 fn not_empty() -> S3Error {
     let message = "The bucket has objects or versions, or entries that only `dfsctl ls` shows.";
