@@ -54,7 +54,7 @@ pub(crate) struct Dialog {
     pub(crate) continuity: Continuity,
     pub(crate) grants: Grants,
     pending_retries: Arc<PendingRetries>,
-    /// The streams by address. A stream that ended is replaced at the next request.
+    /// The streams by address. A stream that ended, or did not open in time, is replaced at the next request.
     links: Mutex<BTreeMap<String, KnownLink>>,
 }
 

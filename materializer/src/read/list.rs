@@ -17,7 +17,7 @@ use dfs_wire::{Code, Refusal, v1};
 /// The number of entries that memory is allocated for at the beginning. Entries are large, and most directories have
 /// fewer.
 const ENTRIES_USUAL: u32 = 128;
-/// The maximum size of all contents and link targets in one listing. A client repeats a request after 3 s,
+/// The maximum size of all contents and link targets in one listing. A client asks another replica after 3 s,
 /// and a link of 3 Mbit/s carries this much in half of that time.
 const CONTENT_BYTES_MAX: usize = 512 << 10;
 

@@ -165,7 +165,7 @@ impl Filling {
         space: Keyspace,
         existed: impl Fn(&Bytes) -> Result<bool, ViewError>,
     ) -> Result<(), ViewError> {
-        // Moves, measurements and comparisons ask for the longest pages.
+        // Moves, measurements, comparisons and long scans ask for the longest pages.
         let found = match self.rows_max == ROWS_MAX as usize {
             true => stored.scan_once(space, &self.keys.start, &self.keys.end),
             false => stored.scan(space, &self.keys.start, &self.keys.end),

@@ -9,6 +9,9 @@
 //!   died. So every batch first waits until there is space ([`LsmView::make_room`]).
 //! - A commit, a read and a drop may each wait for the disk. So the async runtime may read only the remembered part of
 //!   a snapshot, and the database is closed on a separate thread when its last user drops it.
+//!
+//! Every snapshot must come from [`Base::of`], or `open_snapshots.rs` may free its rows. That file and `compaction.rs` use
+//! hidden calls of fjall and lsm-tree, so read their changes before you update either crate.
 mod compaction;
 mod open_snapshots;
 mod opening;
@@ -200,7 +203,7 @@ impl LsmView {
     /// nobody else writes.
     ///
     /// There are two waits, one for other writers and one for fjall's workers. Both have a limit, because the disk
-    /// may not answer. If the workers are idle, this thread compacts in their place.
+    /// may not answer. If the workers are idle, this thread compacts in their place, which has no limit.
     fn make_room(&self) -> Result<MutexGuard<'_, ()>, ViewError> {
         let mut held = None;
         for _ in 0..self.room_looks {

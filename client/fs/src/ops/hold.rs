@@ -94,7 +94,7 @@ impl Fs {
         self.env().spawn("release", async move {
             for attempt in 0..RELEASE_ATTEMPTS_MAX {
                 if attempt > 0 {
-                    // The clone keeps the session and its locks after the caller has dropped the client.
+                    // Retries must not keep the session and its locks after the caller has dropped the client.
                     drop(client.take());
                     env.sleep(RELEASE_AGAIN_AFTER).await;
                 }

@@ -26,13 +26,13 @@ impl Decision<'_> {
             let directory = Box::pin(self.stream.path_of(taken.side, entry.parent)).await;
             let directory = directory.as_deref().unwrap_or("...").trim_end_matches('/');
             let why = format!(
-                "{directory}/{name} has reached the {} on two paths, so the streams form a ring, and would create \
+                "{directory}/{name} has reached the {} on two paths, as in a ring of streams, which would create \
                  conflict copies without end",
                 taken.side.word()
             );
-            let advice = "Delete only one stream of the ring with dfsctl repl delete, preferably this one; all files \
-                 stay. If this stream remains and still fails, give that entry a name without `.conflict-` there. Then \
-                 compare the directories with dfsctl diff";
+            let advice = "If the streams form a ring, delete one of them with dfsctl repl delete, preferably this \
+                one; all files stay. If this stream remains and fails, give that entry a name without `.conflict-` there. \
+                Then compare the directories with dfsctl diff";
             let what = format!("cannot continue stream/{}", end.name);
             return Err(Refusal::new(Code::State, what, why).advice(advice));
         }

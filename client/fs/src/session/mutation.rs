@@ -126,8 +126,8 @@ impl Session {
         }
     }
 
-    /// Does the same for locks and unlocks that got no answer. Slots have no common order, so they could otherwise take
-    /// effect after a later one (FOLD-N6).
+    /// Sends an empty attempt in the slot of each lock or unlock that got no answer. Slots have no common order, so it
+    /// could otherwise take effect after a later one (FOLD-N6).
     async fn settle_locks(&self, grant: &Grant, deadline: Instant) -> Result<(), Refusal> {
         let mut last_attempt = grant.slots.settling.lock().await;
         let session = grant.session;

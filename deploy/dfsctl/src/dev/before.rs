@@ -12,7 +12,7 @@ pub(super) struct Before {
 
 impl Before {
     /// Makes the directory and lists it.
-    pub(super) fn look(directory: &DevDirectory) -> Outcome<Before> {
+    pub(super) fn prepare(directory: &DevDirectory) -> Outcome<Before> {
         let existed = directory.path().exists();
         // This precedes the checks, because `missing/../old` leads to an existing directory once `missing` is made.
         // The start reports an error.
@@ -67,7 +67,7 @@ mod tests {
         let write = |name: &str| fs::write(at(name), "text").expect("written");
         let directory = DevDirectory::new(Some(at("missing/.."))).expect("a path");
         write("RUN");
-        let before = Before::look(&directory).expect("usable");
+        let before = Before::prepare(&directory).expect("usable");
         write("IDENTITY");
         before.restore(&directory);
         assert!(at("RUN").exists() && !at("IDENTITY").exists());

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 const STATE: &str = "dev.json";
 const STATE_DRAFT: &str = "dev.json.new";
 const LOG: &str = "dev.log";
-/// The file that `process::claim` locks.
+/// The file that `process::claim` locks. It also shows that `dev.log` is not a file of the user.
 pub(super) const CLAIM: &str = "PROCESS";
 
 /// The content of `dev.json`. It stays after a stop, because the numbers of the next start have to match it.

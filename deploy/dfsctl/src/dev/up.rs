@@ -134,7 +134,7 @@ async fn in_background(
     place: &Place,
     numbers: Numbers,
 ) -> Outcome<Running> {
-    let before = Before::look(directory)?;
+    let before = Before::prepare(directory)?;
     before.check_log(directory)?;
     let port = place.port(call, directory);
     let child = port.and_then(|port| detach(call, directory, place, numbers, port));
@@ -296,7 +296,7 @@ pub(super) async fn here(
 ) -> Outcome<Result<(Nodes, Running), End>> {
     let name = Name::of_directory(call, directory)?;
     name.check(call, directory).await?;
-    let before = Before::look(directory)?;
+    let before = Before::prepare(directory)?;
     let started = async {
         process::claim(call, directory).await?;
         Box::pin(start_here(call, directory, place, &name, signals)).await
