@@ -1,5 +1,6 @@
 //! The place of an archive: a local directory, or a prefix in S3, GCS or Azure.
 mod bucket;
+mod credentials;
 
 use std::error::Error as _;
 use std::fs::{self, DirBuilder, File};

@@ -9,6 +9,8 @@ use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::prefix::PrefixStore;
 use object_store::{ClientConfigKey, Error, ObjectStore, RetryConfig};
 
+use super::credentials;
+
 /// A request is repeated for at most this time, so that `status` soon shows a store that is away.
 const RETRY_WITHIN: Duration = Duration::from_secs(20);
 const RETRIES_MAX: usize = 5;
@@ -28,7 +30,7 @@ pub(super) fn open(
     };
     let whole = match scheme {
         "s3" => {
-            let s3 = AmazonS3Builder::from_env();
+            let s3 = credentials::of_s3(what, AmazonS3Builder::from_env())?;
             let url_of_s3 = s3.get_config_value(&AmazonS3ConfigKey::S3Endpoint);
             let endpoint = Endpoint {
                 vendor: "AWS",
@@ -39,7 +41,7 @@ pub(super) fn open(
             shared(s3.with_url(url).with_retry(retry).build())
         }
         "gs" => {
-            let mut gcs = GoogleCloudStorageBuilder::from_env();
+            let mut gcs = credentials::of_gcs(what, GoogleCloudStorageBuilder::from_env())?;
             let endpoint = Endpoint {
                 vendor: "GOOGLE",
                 url: gcs.get_config_value(&GoogleConfigKey::BaseUrl),
@@ -51,7 +53,7 @@ pub(super) fn open(
             shared(gcs.with_url(url).with_retry(retry).build())
         }
         _ => {
-            let mut azure = MicrosoftAzureBuilder::from_env();
+            let mut azure = credentials::of_azure(what, MicrosoftAzureBuilder::from_env())?;
             let endpoint = Endpoint {
                 vendor: "AZURE",
                 url: azure.get_config_value(&AzureConfigKey::Endpoint),
