@@ -253,15 +253,30 @@ impl Filling {
         self.room -= piece.len() as u64;
         self.length += piece.len() as u64;
         if piece.len() < SMALL_BYTES {
-            self.tail.extend_from_slice(&piece);
-            if self.tail.len() >= SMALL_BYTES {
-                self.parts.push(self.tail.split().freeze());
-            }
+            self.join(&piece);
         } else {
             if !self.tail.is_empty() {
                 self.parts.push(self.tail.split().freeze());
             }
             self.parts.push(piece);
+        }
+    }
+
+    /// Copies a small piece into buffers of a fixed size. One that grows by doubling would stay half empty, and the
+    /// budget counts only the bytes in it.
+    fn join(&mut self, mut piece: &[u8]) {
+        while !piece.is_empty() {
+            if self.tail.capacity() == 0 {
+                let coming = piece.len() + self.room as usize;
+                self.tail = BytesMut::with_capacity(coming.min(SMALL_BYTES));
+            }
+            let free = self.tail.capacity() - self.tail.len();
+            let (now, later) = piece.split_at(piece.len().min(free));
+            self.tail.extend_from_slice(now);
+            if now.len() == free {
+                self.parts.push(std::mem::take(&mut self.tail).freeze());
+            }
+            piece = later;
         }
     }
 
@@ -285,5 +300,32 @@ impl Drop for Writer {
                 task.abort();
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::sync::Semaphore;
+
+    #[test]
+    fn small_pieces_take_no_more_memory_than_was_reserved() {
+        let whole: Vec<u8> = (0..300_000_u32).map(|at| (at % 251) as u8).collect();
+        let mut filling = Filling {
+            permit: Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap(),
+            room: whole.len() as u64,
+            parts: Vec::new(),
+            tail: BytesMut::new(),
+            length: 0,
+            crc: Crc32c::default(),
+        };
+        for piece in whole.chunks(1000) {
+            filling.take(&mut Bytes::copy_from_slice(piece));
+        }
+        let (_permit, cut) = filling.cut();
+        assert!(cut.parts.concat() == whole);
+        let capacity = |part: Bytes| part.try_into_mut().unwrap().capacity();
+        let taken: usize = cut.parts.into_iter().map(capacity).sum();
+        assert_eq!(taken, whole.len());
     }
 }

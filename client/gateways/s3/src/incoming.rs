@@ -126,8 +126,12 @@ impl Incoming {
             let message = "The trailer must be the only checksum of a body in chunks.";
             return Err(error(S3ErrorCode::InvalidRequest, message));
         }
+        // A piece keeps the whole buffer that the connection has read it into, which is often twice as large. The
+        // budget for writes counts only the piece.
+        let pieces = stream::iter(body).flatten();
+        let pieces = pieces.map_ok(|piece| Bytes::copy_from_slice(&piece));
         Ok(Incoming {
-            bytes: stream::iter(body).flatten().map_err(body_error).boxed(),
+            bytes: pieces.map_err(body_error).boxed(),
             length,
             md5,
             algorithm: trailing.or(Algorithm::of(checksum.as_ref())),
@@ -243,5 +247,21 @@ impl Hashing {
         };
         self.sums = sums;
         Ok(Some((batch, self)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_piece_of_a_body_does_not_keep_the_buffer_of_its_connection() {
+        let buffer = Bytes::from(vec![7_u8; 256 << 10]);
+        let read = Ok::<Bytes, std::io::Error>(buffer.slice(..128 << 10));
+        let body = Some(StreamingBlob::wrap(stream::iter([read])));
+        let incoming = Incoming::sent(body, &HeaderMap::new(), None, None, Fields::default());
+        let pieces: Vec<Bytes> = incoming.unwrap().bytes.try_collect().await.unwrap();
+        assert!(buffer.is_unique());
+        assert!(pieces.concat() == buffer[..128 << 10]);
     }
 }
