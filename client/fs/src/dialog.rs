@@ -60,7 +60,7 @@ pub(crate) struct Dialog {
 
 /// A stream that is open, or that a request is opening.
 struct KnownLink {
-    cell: Arc<OnceCell<Link>>,
+    cell: Arc<OnceCell<Arc<Link>>>,
     since: Instant,
 }
 
@@ -136,7 +136,7 @@ impl Dialog {
 
     async fn ask_on(
         &self,
-        cell: &OnceCell<Link>,
+        cell: &OnceCell<Arc<Link>>,
         address: &str,
         op: Op,
         slot: Option<v1::SlotUse>,
@@ -185,7 +185,7 @@ impl Dialog {
         })
     }
 
-    fn link_cell(&self, address: &str) -> Arc<OnceCell<Link>> {
+    fn link_cell(&self, address: &str) -> Arc<OnceCell<Arc<Link>>> {
         let mut links = self.links.lock();
         let is_usable = |known: &&KnownLink| match known.cell.get() {
             Some(link) => !link.is_ended(),
@@ -195,7 +195,7 @@ impl Dialog {
         if let Some(known) = links.get(address).filter(is_usable) {
             return known.cell.clone();
         }
-        let cell = Arc::<OnceCell<Link>>::default();
+        let cell = Arc::<OnceCell<Arc<Link>>>::default();
         let known = KnownLink {
             cell: cell.clone(),
             since: self.env.now(),
@@ -204,8 +204,9 @@ impl Dialog {
         cell
     }
 
-    async fn open_link(&self, address: &str) -> Result<Link, Refusal> {
+    async fn open_link(&self, address: &str) -> Result<Arc<Link>, Refusal> {
         let materializer = self.connector.materializer(address).await?;
-        Link::open(&self.env, materializer, &self.config.caller()).await
+        let link = Link::open(&self.env, materializer, &self.config.caller()).await?;
+        Ok(Arc::new(link))
     }
 }

@@ -21,7 +21,7 @@ type Answered = Result<v1::Answer, Failed>;
 
 struct Attempt<'a> {
     address: String,
-    link: Arc<OnceCell<Link>>,
+    link: Arc<OnceCell<Arc<Link>>>,
     sent: Instant,
     answer: BoxFuture<'a, Answered>,
 }

@@ -2,6 +2,7 @@
 //!
 //! A cluster that runs from an older copy of its disks gives the ids of lost sessions and inodes to others.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use dfs_wire::v1::answer::Body;
@@ -12,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::link::Link;
-use super::{Dialog, Failed, asks_again, view_of};
+use super::{Dialog, asks_again, view_of};
 use crate::entry::Seen;
 
 /// Identifies a record. The time is compared first, because a promotion can make the log shorter.
@@ -78,7 +79,7 @@ impl Dialog {
     /// Refuses if `op` must not be sent on this stream. A refusal is not final, because the newest disks may return.
     pub(super) async fn check_continuity(
         &self,
-        link: &Link,
+        link: &Arc<Link>,
         op: &Op,
         deadline: Instant,
     ) -> Result<(), Refusal> {
@@ -91,10 +92,7 @@ impl Dialog {
         if !continuity.is_needed_for(op) {
             return Ok(());
         }
-        let view = Some(Wanted::AtLsn(seen.lsn));
-        let view = Some(v1::View { view });
-        let request = self.request(Op::Resolve(v1::ResolveRequest { view }), None, deadline);
-        let answer = link.ask(request).await.map_err(Failed::into_refusal)?;
+        let answer = self.resolve_on(link, seen.lsn, deadline).await?;
         let refusal = match answer.body {
             Some(Body::Refusal(refusal)) => Some(Refusal::from(refusal)),
             _ => None,
@@ -119,6 +117,22 @@ impl Dialog {
         continuity.is_broken.store(false, Ordering::Relaxed);
         link.set_checked();
         Ok(())
+    }
+
+    /// Asks for the time of a record. Concurrent requests share the answer, and each stops waiting at its own time.
+    async fn resolve_on(
+        &self,
+        link: &Arc<Link>,
+        lsn: u64,
+        deadline: Instant,
+    ) -> Result<v1::Answer, Refusal> {
+        let view = Some(Wanted::AtLsn(lsn));
+        let view = Some(v1::View { view });
+        let request = self.request(Op::Resolve(v1::ResolveRequest { view }), None, deadline);
+        // The attempt that follows a silent one must ask again.
+        let shared_for = self.left(deadline).min(self.config.attempt_timeout / 2);
+        let answer = link.ask_together(lsn, request, self.env.now(), shared_for);
+        answer.await
     }
 
     /// Returns an empty history if the sequencer does not answer.

@@ -3,16 +3,19 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use dfs_env::Env;
 use dfs_rpc::caller::Caller;
 use dfs_rpc::roles::{Answers, Materializer};
 use dfs_wire::{Code, Refusal, v1};
-use futures::StreamExt;
+use futures::future::{BoxFuture, Shared, WeakShared};
 use futures::stream::{self, BoxStream};
+use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
 
 /// The number of requests that may wait for the stream: more than 64 slots and the reads of a busy gateway.
 const QUEUE_MAX: usize = 1024;
@@ -44,6 +47,17 @@ pub(crate) struct Link {
     waiting: Arc<Mutex<Waiting>>,
     /// The materializer has the log that this client knows (FOLD-S6).
     is_checked: AtomicBool,
+    check: Mutex<Option<Check>>,
+}
+
+type Asking = BoxFuture<'static, Result<v1::Answer, Refusal>>;
+
+/// The newest request for the time of a record.
+struct Check {
+    lsn: u64,
+    shared_until: Instant,
+    /// It is dropped with the last caller that waits for it.
+    answer: WeakShared<Asking>,
 }
 
 /// The callers that wait for answers. Sorted, so that they are woken in a fixed order when the stream ends.
@@ -68,6 +82,7 @@ impl Link {
             queue,
             waiting,
             is_checked: AtomicBool::new(false),
+            check: Mutex::new(None),
         })
     }
 
@@ -77,6 +92,36 @@ impl Link {
 
     pub(super) fn set_checked(&self) {
         self.is_checked.store(true, Ordering::Relaxed);
+    }
+
+    /// Asks for the time of `lsn` with `request`, unless an earlier request for it is unanswered and still shared.
+    /// Every caller drives the returned future, so none depends on another one that has stopped waiting or polling.
+    pub(super) fn ask_together(
+        self: &Arc<Self>,
+        lsn: u64,
+        request: Box<v1::Request>,
+        now: Instant,
+        shared_for: Duration,
+    ) -> Shared<Asking> {
+        let mut check = self.check.lock();
+        if let Some(earlier) = check.as_ref()
+            && earlier.lsn == lsn
+            && now < earlier.shared_until
+            && let Some(answer) = earlier.answer.upgrade()
+            && answer.peek().is_none()
+        {
+            return answer;
+        }
+        let link = Arc::clone(self);
+        let asking: Asking =
+            Box::pin(async move { link.ask(request).await.map_err(Failed::into_refusal) });
+        let shared = asking.shared();
+        *check = shared.downgrade().map(|answer| Check {
+            lsn,
+            shared_until: now + shared_for,
+            answer,
+        });
+        shared
     }
 
     pub(crate) fn is_ended(&self) -> bool {

@@ -117,3 +117,31 @@ async fn requests_reach_a_cluster_that_has_become_a_mirror() {
         assert!(cluster.state.lock().fates.is_empty(), "{stage}");
     }
 }
+
+/// FOLD-S6. The others do not depend on the request that has begun the check.
+#[tokio::test(start_paused = true)]
+async fn concurrent_requests_share_the_check_of_a_new_stream() {
+    for is_first_dropped in [false, true] {
+        let cluster = Cluster::new();
+        cluster.state.lock().lists_primary = true; // so the client has only one stream
+        let fs = after_some_changes(&cluster, Duration::from_secs(10)).await;
+        let (env, root, ms) = (&cluster.env, Address::root(0), Duration::from_millis);
+        let stat = || Box::pin(fs.stat(&root, When::Head));
+        cluster.state.lock().fate_of_reads = Some(Fate::Break);
+        assert!(env.timeout(ms(1), stat()).await.is_err());
+        env.sleep(ms(10)).await;
+
+        cluster.state.lock().fate_of_reads = Some(Fate::Delay(100));
+        let before = cluster.count("resolve");
+        let mut first = stat();
+        assert!(env.timeout(ms(10), &mut first).await.is_err());
+        let mut others = Box::pin(futures::future::join_all((0..8).map(|_| stat())));
+        assert!(env.timeout(ms(10), &mut others).await.is_err());
+        if is_first_dropped {
+            drop(first);
+        }
+        let answers = env.timeout(ms(500), others).await.unwrap();
+        assert!(answers.iter().all(Result::is_ok));
+        assert_eq!(cluster.count("resolve"), before + 1);
+    }
+}

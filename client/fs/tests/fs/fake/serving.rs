@@ -285,6 +285,7 @@ fn name(request: &v1::Request) -> &'static str {
         Some(Op::KeepSession(_)) => "keep",
         Some(Op::CloseSession(_)) => "close",
         Some(Op::Mutate(_)) => "mutate",
+        Some(Op::Resolve(_)) => "resolve",
         _ => "other",
     }
 }
