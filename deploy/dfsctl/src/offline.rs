@@ -5,7 +5,7 @@ mod salvage;
 
 use clap::Subcommand;
 use dfs_cli::options::local_path;
-use dfs_cli::{Call, Failure, Outcome};
+use dfs_cli::{Call, Failure, Outcome, format_time};
 use dfs_node::config::EncryptionConfig;
 use dfs_node::offline::Inspection;
 use dfs_operator_commands::{ProofCheckArgs, check_proof};
@@ -61,6 +61,23 @@ impl Directories {
         );
         Ok(Inspection::open(&call.env, &self.units, old, &keys).await?)
     }
+}
+
+/// Warns that losses are found only within the directories. An older copy of a unit looks like one that stopped earlier,
+/// so only a person can tell from the time that records are missing.
+fn warning_of_older_copies(found: &Inspection) -> String {
+    let times = found.units.iter().map(|unit| unit.survey.log_time_us);
+    let known = match times.max().unwrap_or(0) {
+        0 => "the directories show no time".to_owned(),
+        time_us => format!(
+            "the last time in the directories is {}",
+            format_time(time_us)
+        ),
+    };
+    format!(
+        "warning: if a directory is an older copy, acknowledged changes may be missing, and this command cannot detect it\n  \
+         do: {known}; if the cluster ran longer or you have named a copy, start nothing, and look for newer directories"
+    )
 }
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {

@@ -1,5 +1,5 @@
 //! `dfsctl offline log inspect`: shows how much of the log the directories of units prove. Changes nothing.
-use super::Directories;
+use super::{Directories, warning_of_older_copies};
 use dfs_cli::{Call, Outcome};
 use dfs_env::hex;
 use dfs_node::offline::{Inspection, SurveyedUnit};
@@ -26,6 +26,7 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let last_lsn = found.findings.next_lsn() - 1;
     let cluster = hex::encode(found.cluster_id());
     let (fields, text) = (fields(&found, &cluster), text(&found, &cluster));
+    call.messages.note(&warning_of_older_copies(&found));
     found.close().await;
     call.output
         .data("OfflineLog", last_lsn, fields, cluster.as_bytes(), &text)

@@ -1,5 +1,5 @@
 //! `dfsctl offline log promote`: creates a directory for a new sequencer, with which the same cluster continues.
-use super::Directories;
+use super::{Directories, warning_of_older_copies};
 use dfs_cli::{Call, Outcome};
 use serde_json::json;
 use std::path::PathBuf;
@@ -43,8 +43,10 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let (lanes, from_lsn) = (found.findings.tail.len(), found.findings.stamped_end);
     let left_out = found.findings.missing.difference(&found.findings.needed);
     let left_out: Vec<String> = left_out.map(|unit| found.described(*unit)).collect();
+    let older_copies = warning_of_older_copies(&found);
     found.close().await;
     let promoted = promoted?;
+    call.messages.note(&older_copies);
     if !left_out.is_empty() {
         call.messages.note(&format!(
             "warning: these units were not given, and may be refused when they return: {}\n  \

@@ -240,6 +240,14 @@ fn a_directory_that_an_earlier_promotion_has_lacked_is_refused() {
     story.move_sequencer("lost");
     std::fs::rename(&unit, late).expect("moved");
     std::fs::rename(early, &unit).expect("moved");
+    // The older copy does not show that a record is missing.
+    for line in [
+        "offline log inspect dev",
+        "offline log promote dev --to dev/sequencer-1 --dry-run",
+    ] {
+        let said = story.system.run(line.split(' ')).stderr;
+        assert!(said.contains("if a directory is an older copy"), "{said}");
+    }
     story.promote(&[]);
     let again = "offline log promote late --old dev/sequencer-1 --to new/sequencer-1";
     let said = story.system.refused(2, again.split(' '));
