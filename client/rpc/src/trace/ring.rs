@@ -4,8 +4,9 @@
 use super::span::Who;
 use super::{TraceContext, names};
 use dfs_wire::v1;
+use foldhash::fast::FixedState;
 use parking_lot::{Mutex, RwLock};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -117,8 +118,8 @@ struct Ring {
 }
 
 struct Kept {
-    /// By the id of the span.
-    rows: BTreeMap<u64, Row>,
+    /// By the id of the span, which is a random number of this process.
+    rows: HashMap<u64, Box<Row>, FixedState>,
     open: usize,
     /// The traces of ended spans, in the order in which they ended.
     ended: BTreeMap<u64, u128>,
@@ -138,7 +139,7 @@ struct OfTrace {
 
 static RING: Ring = Ring {
     kept: Mutex::new(Kept {
-        rows: BTreeMap::new(),
+        rows: HashMap::with_hasher(FixedState::with_seed(0)),
         open: 0,
         ended: BTreeMap::new(),
         ends: 0,
@@ -161,11 +162,11 @@ impl Kept {
         let of_trace = self.traces.entry(row.context.trace_id).or_default();
         of_trace.open.insert(row.context.span);
         self.open += 1;
-        self.rows.insert(row.context.span, row);
+        self.rows.insert(row.context.span, Box::new(row));
     }
 
     /// Removes a span from the open ones.
-    fn close(&mut self, span: u64) -> Option<Row> {
+    fn close(&mut self, span: u64) -> Option<Box<Row>> {
         let trace_id = self.rows.get(&span)?.context.trace_id;
         let of_trace = self.traces.get_mut(&trace_id)?;
         if !of_trace.open.remove(&span) {
@@ -178,7 +179,7 @@ impl Kept {
         self.rows.remove(&span)
     }
 
-    fn keep_ended(&mut self, row: Row) {
+    fn keep_ended(&mut self, row: Box<Row>) {
         if self.ended.len() >= SPANS_KEPT
             && let Some((_, oldest)) = self.ended.first_key_value()
         {
@@ -220,7 +221,7 @@ impl Kept {
             let ended = known.ended.iter().map(|(_, span)| span);
             ended.chain(&known.open)
         });
-        spans.filter_map(|span| self.rows.get(span))
+        spans.filter_map(|span| self.rows.get(span).map(Box::as_ref))
     }
 }
 

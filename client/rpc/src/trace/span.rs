@@ -8,6 +8,7 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use std::fmt::Display;
 use std::future::Future;
+use std::sync::OnceLock;
 use tokio::time::Instant;
 
 /// The role and the process that do the work.
@@ -71,8 +72,27 @@ pub struct Span {
 struct Open {
     env: Env,
     context: TraceContext,
-    log_span: tracing::Span,
+    name: &'static str,
+    who: Who,
+    /// Made at its first use, because its fields are formatted at once and most steps log nothing.
+    log_span: OnceLock<tracing::Span>,
     ends: Option<Instant>,
+}
+
+impl Open {
+    /// Returns the fields for every line that is logged during the span. Its level is ERROR, so that they appear at
+    /// every log level.
+    fn log_span(&self) -> &tracing::Span {
+        self.log_span.get_or_init(|| {
+            tracing::error_span!(
+                "request",
+                request_id = %format_args!("{:032x}", self.context.trace_id),
+                role = self.who.role,
+                node = self.who.node_id,
+                step = self.name,
+            )
+        })
+    }
 }
 
 impl Span {
@@ -135,7 +155,9 @@ impl Span {
             Box::new(Open {
                 env: env.clone(),
                 context,
-                log_span: log_span(context, name, who),
+                name,
+                who,
+                log_span: OnceLock::new(),
                 ends: None,
             })
         });
@@ -178,7 +200,7 @@ impl Span {
     pub fn refused(&self, refusal: &Refusal) {
         if let Some(open) = &self.open {
             let why = refusal.to_string();
-            open.log_span
+            open.log_span()
                 .in_scope(|| tracing::info!(%refusal, "refused"));
             ring::change(open.context.span, |row| row.refusal = why);
         }
@@ -208,7 +230,7 @@ impl Span {
     pub(super) fn for_work(&self) -> (For, tracing::Span) {
         match &self.open {
             None => (self.parent, tracing::Span::none()),
-            Some(open) => (For::Sampled(open.context), open.log_span.clone()),
+            Some(open) => (For::Sampled(open.context), open.log_span().clone()),
         }
     }
 
@@ -237,16 +259,4 @@ impl Drop for Span {
             ring::end(open.context.span, ends);
         }
     }
-}
-
-/// Returns the fields for every line that is logged during the span. Its level is ERROR, so that they appear at every
-/// log level.
-fn log_span(context: TraceContext, name: &'static str, who: Who) -> tracing::Span {
-    tracing::error_span!(
-        "request",
-        request_id = %format_args!("{:032x}", context.trace_id),
-        role = who.role,
-        node = who.node_id,
-        step = name,
-    )
 }
