@@ -9,12 +9,14 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Above this size, all rows are forgotten.
+/// Above this size, all rows are forgotten. The primaries of up to four shards divide it, as they divide the plans.
 const BYTES_MAX: usize = 16 << 20;
 /// But not within this time after a fetch for a large plan, which needs all its rows together.
 const KEPT_US: u64 = 2_000_000;
 /// The limit during that time. The largest plan reads 4,096 entries of up to 128 KiB (FOLD-M3).
 const BYTES_OF_LARGE_PLANS_MAX: usize = 768 << 20;
+/// The part of each primary must still hold a few full pages.
+const PARTS_MAX: usize = 4;
 /// A plan counts as large after this many fetches. A rename needs two.
 const FEW_FETCHES: u32 = 4;
 /// The most ranges of one fetch. Further ones are missed again in the next attempt.
@@ -42,6 +44,8 @@ pub(crate) struct Borrowed {
 struct Cache {
     spaces: [Rows; Keyspace::ALL.len()],
     bytes: usize,
+    /// The number of shards; 0 until they were changed.
+    shards: usize,
     free: FreeNames,
     missed: Vec<Wanted>,
     /// Also counts repeated misses.
@@ -81,7 +85,7 @@ impl Cache {
     fn forget_if_full(&mut self) {
         let limit = match self.is_needed || self.now_us < self.kept_until_us {
             true => BYTES_OF_LARGE_PLANS_MAX,
-            false => BYTES_MAX,
+            false => BYTES_MAX / self.shards.clamp(1, PARTS_MAX),
         };
         if self.bytes > limit {
             self.forget_rows();
@@ -180,6 +184,10 @@ impl Borrowed {
             cache,
             is_for_reads,
         }
+    }
+
+    pub(crate) fn note_shards(&self, shards: usize) {
+        self.cache.lock().shards = shards;
     }
 
     pub(crate) fn bytes(&self) -> usize {

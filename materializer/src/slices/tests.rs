@@ -325,8 +325,8 @@ fn only_free_names_need_no_fetch_after_the_borrowed_rows_are_forgotten() {
     });
 }
 
-#[test]
-fn the_rows_of_a_large_plan_are_freed_on_an_idle_log() {
+/// Returns the rows of a plan that has fetched this much, after `earlier` other fetches.
+fn after_fetch(mib: u64, earlier: u32) -> Borrowed {
     let borrowed = Borrowed::default();
     let wanted = Wanted {
         space: Keyspace::Head,
@@ -337,13 +337,29 @@ fn the_rows_of_a_large_plan_are_freed_on_an_idle_log() {
     assert!(borrowed.page(&wanted).is_err());
     let page = v1::RowsPage {
         end: wanted.keys.end,
-        bytes: 100 << 20,
+        bytes: mib << 20,
         ..v1::RowsPage::default()
     };
-    borrowed.add(&borrowed.take_missed(9).unwrap(), vec![page]);
+    borrowed.add(&borrowed.take_missed(earlier).unwrap(), vec![page]);
+    borrowed
+}
+
+#[test]
+fn the_rows_of_a_large_plan_are_freed_on_an_idle_log() {
+    let borrowed = after_fetch(100, 9);
     for (now_us, mib) in [(5_000_000, 100), (6_000_000, 100), (8_000_000, 0)] {
         borrowed.turn(now_us);
         assert_eq!(borrowed.bytes() >> 20, mib);
+    }
+}
+
+#[test]
+fn the_primaries_of_shards_divide_the_memory_for_borrowed_rows() {
+    for (shards, fetched, kept) in [(1, 15, 15), (2, 7, 7), (2, 9, 0), (8, 3, 3), (8, 5, 0)] {
+        let borrowed = after_fetch(fetched, 0);
+        borrowed.note_shards(shards);
+        borrowed.turn(1);
+        assert_eq!(borrowed.bytes() >> 20, kept, "{shards} shards");
     }
 }
 

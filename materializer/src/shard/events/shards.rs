@@ -24,6 +24,7 @@ impl<A> Shard<A> {
             return Ok(());
         };
         let all = &division.map.shards;
+        self.borrowed.note_shards(all.len());
         let node_id = self.own.owner.node_id;
         // FOLD-X4b: only replicas compare their digests, so no other node may plan.
         let is_replica = state::is_replica(&self.folded, self.own.shard, node_id)?;
