@@ -22,6 +22,8 @@ const SERVER: &str = "warn,openraft=error,openraft::raft::api::management=off,\
                       dfsctl=info,dfs_node=info,dfs_sequencer=info,dfs_materializer=info,dfs_log_units=info,dfs_mirror=info";
 /// This library logs every missing key as an error, and signatures for debugging.
 const WITHOUT_S3S: &str = "s3s=off";
+/// This module logs an error when a store ends a compaction on purpose. It also returns real errors, and its callers log them.
+const WITHOUT_COMPACTIONS: &str = "lsm_tree::compaction::worker=off";
 
 /// Starts the log. Call it once, before anything is logged.
 pub(crate) fn start(lines: Lines, quiet: bool, verbose: u8) {
@@ -36,7 +38,9 @@ pub(crate) fn start(lines: Lines, quiet: bool, verbose: u8) {
         (false, _) => "trace",
     };
     let subscriber = tracing_subscriber::fmt()
-        .with_env_filter(filter(&format!("{level},{WITHOUT_S3S}")))
+        .with_env_filter(filter(&format!(
+            "{level},{WITHOUT_S3S},{WITHOUT_COMPACTIONS}"
+        )))
         .with_writer(std::io::stderr)
         // Otherwise, an error while writing the log, such as a full disk, would cause a panic and end the role that
         // logs.

@@ -230,6 +230,7 @@ mod tests {
         assert_eq!(map, before);
         arrange(&mut map, 0..960, &running(4));
         assert_eq!([1, 2, 3, 4].map(|node| share(&map, node)), [48_000; 4]);
+        assert_eq!((96_000.0 * slices::average_share(&map)) as u64, 48_000);
         for (old, new) in before.slices.iter().zip(&map.slices) {
             assert!(
                 new.node_ids

@@ -26,9 +26,10 @@ impl ShardLoop {
     pub(super) fn note_slices(&self) -> Result<(), Refusal> {
         let (hub, state) = (&self.hub, self.folder.snapshot());
         let were_used = hub.slices.are_used();
-        hub.slices
-            .map
-            .store(slices::map(state).map_err(view_failed)?.map(Arc::new));
+        let map = slices::map(state).map_err(view_failed)?;
+        self.view
+            .set_share(map.as_ref().map_or(1.0, slices::average_share));
+        hub.slices.map.store(map.map(Arc::new));
         hub.slices
             .buckets
             .map

@@ -5,6 +5,7 @@ use crate::view::{KeySet, Keys, Keyspace, Read, ViewError, all_keys};
 use bytes::Bytes;
 use dfs_wire::v1;
 use prost::Message;
+use std::collections::BTreeSet;
 
 pub(crate) const KEY: &[u8] = &[letter::SHARDS, b's'];
 /// The row of control with the ranges that this store has. It follows the stamp, so it is in no scan and in no snapshot.
@@ -30,6 +31,15 @@ pub(crate) fn with_keys(map: &v1::SliceMap) -> impl Iterator<Item = (Keys, &v1::
 pub(crate) fn share(map: &v1::SliceMap, node_id: u64) -> KeySet {
     let own = with_keys(map).filter(|(_, it)| map.copies == 0 || it.node_ids.contains(&node_id));
     own.map(|(keys, _)| keys).collect()
+}
+
+/// Returns the fraction of the entries that a node stores on average.
+pub(crate) fn average_share(map: &v1::SliceMap) -> f64 {
+    let nodes = BTreeSet::from_iter(map.slices.iter().flat_map(|it| &it.node_ids));
+    match map.copies as usize {
+        copies if copies == 0 || copies >= nodes.len() => 1.0,
+        copies => copies as f64 / nodes.len() as f64,
+    }
 }
 
 pub(crate) fn covers(set: &KeySet, keys: &Keys) -> bool {

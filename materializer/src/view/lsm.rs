@@ -10,9 +10,10 @@
 //! - A commit, a read and a drop may each wait for the disk. So the async runtime may read only the remembered part of
 //!   a snapshot, and the database is closed on a separate thread when its last user drops it.
 //!
-//! Every snapshot must come from [`Base::of`], or `open_snapshots.rs` may free its rows. That file and `compaction.rs` use
-//! hidden calls of fjall and lsm-tree, so read their changes before you update either crate.
+//! Every snapshot must come from [`Base::of`], or `open_snapshots.rs` may free its rows. That file and those for compactions
+//! use hidden calls of fjall and lsm-tree, so read their changes before you update either crate.
 mod compaction;
+mod complete_compaction;
 mod open_snapshots;
 mod opening;
 
@@ -464,11 +465,17 @@ impl View for LsmView {
         Ok(())
     }
 
-    fn compact(&self) -> Result<(), ViewError> {
-        let spaces = Keyspace::DIVIDED.map(|it| &self.store.spaces[it as usize]);
-        spaces
-            .iter()
-            .try_for_each(|space| space.major_compact().map_err(|error| of(&error)))
+    fn compact(&self) -> Result<bool, ViewError> {
+        for space in Keyspace::DIVIDED.map(|it| &self.store.spaces[it as usize]) {
+            if !complete_compaction::run(space).map_err(|error| of(&error))? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn set_share(&self, share: f64) {
+        self.store.remembered.set_share(share);
     }
 }
 

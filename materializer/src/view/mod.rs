@@ -344,10 +344,13 @@ pub trait View: Send + Sync {
     fn flush(&self) -> Result<(), ViewError> {
         Ok(())
     }
-    /// Writes these tables again without the deleted rows. This may take minutes, and many writes in that time stall the store.
-    fn compact(&self) -> Result<(), ViewError> {
-        Ok(())
+    /// Writes these tables again without the deleted rows. This may take minutes. Returns false if it has ended early,
+    /// because the writes of that time would have stalled the store.
+    fn compact(&self) -> Result<bool, ViewError> {
+        Ok(true)
     }
+    /// Says which fraction of the entries of files this store has, so that it can keep fewer rows in memory.
+    fn set_share(&self, _: f64) {}
 }
 
 /// Returns the stamp that all keyspaces share. `found` contains the stamp of each keyspace.

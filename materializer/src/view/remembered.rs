@@ -15,6 +15,8 @@ const BYTES_MAX: u64 = 24 << 20;
 const SLOT_BYTES_MAX: u64 = 4 << 20;
 /// The same for rows of control: mostly the places of some thousand directories.
 const CONTROL_BYTES_MAX: u64 = 2 << 20;
+/// The smallest fraction of [`BYTES_MAX`] in use. A store with few slices still reads all directories.
+const SHARE_MIN: f64 = 0.25;
 /// The usual size of a name with the row of a file.
 const BYTES_USUAL: u64 = 256;
 /// The memory that the cache itself needs for a row.
@@ -72,6 +74,12 @@ impl Remembered {
             pages: Pages::new(),
             written: Written::new(),
         }
+    }
+
+    /// The entries of other stores are never remembered, so a share of the memory keeps as many of the own ones.
+    pub(super) fn set_share(&self, share: f64) {
+        let bytes = BYTES_MAX as f64 * share.clamp(SHARE_MIN, 1.0);
+        self.rows.set_capacity(bytes as u64);
     }
 
     fn rows(&self, space: Keyspace) -> &Rows {
@@ -175,7 +183,7 @@ impl Remembered {
 
 #[cfg(test)]
 mod tests {
-    use super::{Keyspace, ROW_BYTES_MAX, Remembered};
+    use super::{BYTES_MAX, Keyspace, ROW_BYTES_MAX, Remembered};
     use bytes::Bytes;
 
     const HEAD: Keyspace = Keyspace::Head;
@@ -220,6 +228,21 @@ mod tests {
         };
         remembered.rows.insert(A, late);
         assert_eq!(remembered.get(HEAD, b"a", 2), None);
+    }
+
+    #[test]
+    fn the_memory_follows_the_share_of_the_store() {
+        let remembered = Remembered::new();
+        for (share, quarters) in [(1.0, 4), (0.5, 2), (0.01, 1), (1.0, 4)] {
+            remembered.set_share(share);
+            let limit = BYTES_MAX / 4 * quarters;
+            assert!(remembered.rows.weight() <= limit, "{share}");
+            for key in 0..8000_u32 {
+                remembered.saw(HEAD, &key.to_be_bytes(), Some(&[0; 4000]), 1);
+            }
+            let used = remembered.rows.weight();
+            assert!((limit * 3 / 4..=limit).contains(&used), "{share}: {used}");
+        }
     }
 
     #[test]

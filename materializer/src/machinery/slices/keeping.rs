@@ -22,7 +22,7 @@ use crate::view::{KeySet, View};
 const AGAIN: Duration = Duration::from_millis(250);
 /// Otherwise it is checked this often whether the store is suspected, or can be compacted.
 const EVERY: Duration = Duration::from_secs(2);
-/// With fewer records in that time, the store would not compact itself soon, and a compaction stalls nothing.
+/// With fewer records in that time, the store would not compact itself soon, and a compaction can probably end.
 const QUIET_RECORDS: u64 = 200;
 /// After a comparison with the log, the next one waits for this many times as long, because reports may never end.
 const CHECK_REST: u32 = 4;
@@ -111,13 +111,17 @@ impl Keeper {
     }
 
     /// An idle store would never compact itself. A compaction that fails is not repeated, because it may take minutes.
+    /// One that has given way to writes begins again when the log is quiet.
     async fn free_space(&mut self, map: &v1::SliceMap) -> Result<(), Refusal> {
         let is_due = self.deleter.needs_compaction(map) || self.buckets.needs_compaction();
         if !is_due || !self.store.can_compact().await {
             return Ok(());
         }
-        (self.deleter.deleted_bytes, self.buckets.deleted) = (0, 0);
-        self.store.compact().await
+        let compacted = self.store.compact().await;
+        if compacted != Ok(false) {
+            (self.deleter.deleted_bytes, self.buckets.deleted) = (0, 0);
+        }
+        compacted.map(drop)
     }
 
     /// FOLD-D8: fails if the store differs from the log.

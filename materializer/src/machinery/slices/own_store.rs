@@ -49,20 +49,31 @@ impl OwnStore {
             .await
     }
 
-    /// Frees the space of deleted rows.
-    pub(super) async fn compact(&self) -> Result<(), Refusal> {
-        let env = &self.hub.env;
-        // A flush drops only what no snapshot can read. So each is repeated after the loop has taken a new snapshot.
-        type Step = fn(&dyn View) -> Result<(), ViewError>;
-        let (flush, compact): (Step, Step) = (|view| view.flush(), |view| view.compact());
-        for step in [flush, flush, compact, flush, flush] {
-            let view = self.view.clone();
-            env.blocking(move || step(&*view))
-                .await
-                .map_err(view_failed)?;
-            self.change(PartChange::Renew, Basis::Any).await?;
+    /// Frees the space of deleted rows. Returns false if that has ended early, because the store became busy.
+    pub(super) async fn compact(&self) -> Result<bool, Refusal> {
+        self.flush().await?;
+        let is_complete = self.renewed_after(|view| view.compact()).await?;
+        if is_complete {
+            self.flush().await?;
         }
-        Ok(())
+        Ok(is_complete)
+    }
+
+    /// A flush drops only what no snapshot can read. So it is repeated after the loop has taken a new snapshot.
+    async fn flush(&self) -> Result<(), Refusal> {
+        self.renewed_after(|view| view.flush()).await?;
+        self.renewed_after(|view| view.flush()).await
+    }
+
+    async fn renewed_after<T: Send + 'static>(
+        &self,
+        work: fn(&dyn View) -> Result<T, ViewError>,
+    ) -> Result<T, Refusal> {
+        let view = self.view.clone();
+        let done = self.hub.env.blocking(move || work(&*view)).await;
+        let done = done.map_err(view_failed)?;
+        self.change(PartChange::Renew, Basis::Any).await?;
+        Ok(done)
     }
 
     /// The regular sync would wait for the next record.

@@ -1,11 +1,12 @@
 //! Opens the database of fjall with our options, and checks that it is complete.
-use super::{Open, of};
+use super::{Open, complete_compaction, of};
 use crate::view::{Keyspace, STAMP_KEY, Stamp, ViewError, agree};
 use bytes::Bytes;
 use dfs_env::hold_thread;
 use fjall::config::PartitioningPolicy;
 use fjall::{Database, KeyspaceCreateOptions, Readable};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The first worker only flushes, and there is one more for each keyspace. In fjall 3.1.13 the first one puts requests
@@ -17,6 +18,8 @@ const CACHE_BYTES: u64 = 24 << 20;
 /// The size of a memtable in each keyspace. Two or three of the five keyspaces are busy, with two generations each,
 /// so the total is less than 64 MiB.
 const MEMTABLE_BYTES: u64 = 8 << 20;
+/// The same for slots. Their memtable has mostly replaced results, and takes more than twice its size in memory.
+const SLOT_MEMTABLE_BYTES: u64 = 2 << 20;
 /// When the journals are this large, quiet keyspaces are flushed too, so that old journals can go. A start reads all
 /// journals, and may keep their rows in memory. fjall allows no smaller limit.
 const JOURNALS_BYTES: u64 = 64 << 20;
@@ -28,7 +31,7 @@ pub(super) fn open_whole(path: &Path, is_temporary: bool) -> Result<(Open, Stamp
     let database = open_database(path, is_temporary)?;
     let mut spaces = Vec::with_capacity(Keyspace::ALL.len());
     for space in Keyspace::ALL {
-        let opened = database.keyspace(space.name(), keyspace_options);
+        let opened = database.keyspace(space.name(), || keyspace_options(space));
         spaces.push(opened.map_err(|error| of(&error))?);
     }
     let spaces: [fjall::Keyspace; 5] = spaces
@@ -46,9 +49,13 @@ pub(super) fn open_whole(path: &Path, is_temporary: bool) -> Result<(Open, Stamp
 
 /// Divides the filters and indexes of all tables that compactions write. Those of a large table do not fit into the cache
 /// as a whole, so every lookup would read and check megabytes. A store keeps the options that it was made with.
-fn keyspace_options() -> KeyspaceCreateOptions {
+fn keyspace_options(space: Keyspace) -> KeyspaceCreateOptions {
+    let memtable_bytes = match space {
+        Keyspace::Slots => SLOT_MEMTABLE_BYTES,
+        _ => MEMTABLE_BYTES,
+    };
     KeyspaceCreateOptions::default()
-        .max_memtable_size(MEMTABLE_BYTES)
+        .max_memtable_size(memtable_bytes)
         .filter_block_partitioning_policy(PartitioningPolicy::new([false, true]))
         .index_block_partitioning_policy(PartitioningPolicy::new([false, true]))
 }
@@ -86,6 +93,7 @@ fn open_database(path: &Path, is_temporary: bool) -> Result<Database, ViewError>
         let builder = Database::builder(path).worker_threads(WORKER_THREADS);
         let builder = builder
             .max_journaling_size(JOURNALS_BYTES)
+            .with_compaction_filter_factories(Arc::new(|_| Some(complete_compaction::filters())))
             .temporary(is_temporary);
         match builder.cache_size(CACHE_BYTES).open() {
             Err(fjall::Error::Locked) => hold_thread(step),
