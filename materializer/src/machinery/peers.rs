@@ -24,7 +24,8 @@ const QUEUED_MAX: usize = 1024;
 /// Both ends of a stream keep a buffer of up to twice its largest message, which adds up with many materializers. So a
 /// stream is replaced after a message of this size.
 const LARGE_BYTES: usize = 128 << 10;
-/// But only if no further one has come for this long, because a move or a snapshot needs many.
+/// But only if no further one has come for this long, because a move or a snapshot needs many. This needs no timer,
+/// because `keep_in_touch` uses each stream every few seconds.
 const BUFFERS_KEPT: Duration = Duration::from_secs(1);
 
 type Tell = oneshot::Sender<Result<v1::SliceAnswer, Refusal>>;

@@ -3,7 +3,7 @@
 //! - `serve.rs`: answers other materializers; `holdings.rs`: asks them what they store
 //! - `ask.rs`: fetches entries; `ask_buckets.rs`: fetches holds; `reading.rs`: lets reads wait for both
 //! - `keeping.rs`: gives the store its slices, by `filling.rs` and `deleting.rs`; `own_buckets.rs`: gives it its buckets;
-//!   `own_store.rs`: how these change it
+//!   `own_store.rs`: how these change it; `compacting.rs`: frees the space afterwards
 //! - `from_log.rs`: computes the rows that nobody has, and checks the own ones
 //! - `arranging.rs`: measures the slices on the primary, and changes both maps; `report.rs`: describes them for the status
 //! - `verifying.rs`: compares the copies of each slice; `differences.rs`: reports copies that differ
@@ -12,6 +12,7 @@
 pub(super) mod arranging;
 pub(super) mod ask;
 pub(super) mod ask_buckets;
+mod compacting;
 mod deleting;
 mod differences;
 mod filling;

@@ -20,8 +20,8 @@ mod opening;
 use super::remembered::Remembered;
 use super::write_buffer::{Change, WriteBuffer};
 use super::{
-    FirstRows, Keyspace, Layer, Read, STAMP_BYTES, STAMP_KEY, Scan, Snapshot, Stamp, View,
-    ViewError,
+    Compacted, FirstRows, Keyspace, Layer, Read, STAMP_BYTES, STAMP_KEY, Scan, Snapshot, Stamp,
+    View, ViewError,
 };
 use super::{merged, progress};
 use bytes::Bytes;
@@ -465,13 +465,9 @@ impl View for LsmView {
         Ok(())
     }
 
-    fn compact(&self) -> Result<bool, ViewError> {
-        for space in Keyspace::DIVIDED.map(|it| &self.store.spaces[it as usize]) {
-            if !complete_compaction::run(space).map_err(|error| of(&error))? {
-                return Ok(false);
-            }
-        }
-        Ok(true)
+    fn compact(&self, space: Keyspace) -> Result<Compacted, ViewError> {
+        let done = complete_compaction::run(&self.store, space);
+        done.map_err(|error| of(&error))
     }
 
     fn set_share(&self, share: f64) {

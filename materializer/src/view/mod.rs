@@ -321,6 +321,14 @@ impl Read for Snapshot {
     }
 }
 
+/// The result of [`View::compact`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Compacted {
+    Completely,
+    /// It has stopped without any effect, because further writes would have stalled the store.
+    GaveWay,
+}
+
 /// A store of rows. There is one writer. Snapshots and `persist` can be used from any thread.
 pub trait View: Send + Sync {
     /// Returns the state after the last batch.
@@ -344,10 +352,9 @@ pub trait View: Send + Sync {
     fn flush(&self) -> Result<(), ViewError> {
         Ok(())
     }
-    /// Writes these tables again without the deleted rows. This may take minutes. Returns false if it has ended early,
-    /// because the writes of that time would have stalled the store.
-    fn compact(&self) -> Result<bool, ViewError> {
-        Ok(true)
+    /// Writes the tables of a keyspace again without the deleted rows. This may take minutes.
+    fn compact(&self, _: Keyspace) -> Result<Compacted, ViewError> {
+        Ok(Compacted::Completely)
     }
     /// Says which fraction of the entries of files this store has, so that it can keep fewer rows in memory.
     fn set_share(&self, _: f64) {}

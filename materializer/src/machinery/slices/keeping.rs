@@ -8,6 +8,7 @@ use std::time::Duration;
 use dfs_wire::{Code, Refusal, v1};
 use tokio::time::Instant;
 
+use super::compacting::Compactions;
 use super::deleting::Deleter;
 use super::filling::Filler;
 use super::own_buckets::OwnBuckets;
@@ -33,6 +34,7 @@ struct Keeper {
     filler: Filler,
     deleter: Deleter,
     buckets: OwnBuckets,
+    compactions: Compactions,
     next_check: Instant,
 }
 
@@ -46,6 +48,7 @@ pub(crate) async fn run(hub: Arc<RoleHub>, view: Arc<dyn View>) {
         filler: Filler::new(store.clone()),
         deleter: Deleter::new(store.clone()),
         buckets: OwnBuckets::new(store.clone()),
+        compactions: Compactions::default(),
         next_check: hub.env.now(),
         store,
     };
@@ -110,18 +113,18 @@ impl Keeper {
         Ok(has_slices && has_buckets)
     }
 
-    /// An idle store would never compact itself. A compaction that fails is not repeated, because it may take minutes.
-    /// One that has given way to writes begins again when the log is quiet.
+    /// An idle store would never compact itself.
     async fn free_space(&mut self, map: &v1::SliceMap) -> Result<(), Refusal> {
-        let is_due = self.deleter.needs_compaction(map) || self.buckets.needs_compaction();
-        if !is_due || !self.store.can_compact().await {
+        if self.deleter.needs_compaction(map) || self.buckets.needs_compaction() {
+            (self.deleter.deleted_bytes, self.buckets.deleted) = (0, 0);
+            self.compactions.request();
+        }
+        let (store, env) = (&self.store, &self.store.hub.env);
+        if !self.compactions.is_due(env.now()) || !store.can_compact().await {
             return Ok(());
         }
-        let compacted = self.store.compact().await;
-        if compacted != Ok(false) {
-            (self.deleter.deleted_bytes, self.buckets.deleted) = (0, 0);
-        }
-        compacted.map(drop)
+        let compact = |space| store.compact(space);
+        self.compactions.run(env, compact).await
     }
 
     /// FOLD-D8: fails if the store differs from the log.

@@ -9,7 +9,7 @@ use crate::fold::PartChange;
 use crate::machinery::hub::{Basis, Command, RoleHub};
 use crate::machinery::open::view_failed;
 use crate::machinery::scratch_store;
-use crate::view::{Part, View, ViewError};
+use crate::view::{Compacted, Keyspace, Part, View, ViewError};
 
 #[derive(Clone)]
 pub(super) struct OwnStore {
@@ -49,14 +49,14 @@ impl OwnStore {
             .await
     }
 
-    /// Frees the space of deleted rows. Returns false if that has ended early, because the store became busy.
-    pub(super) async fn compact(&self) -> Result<bool, Refusal> {
+    /// Frees the space of deleted rows in a keyspace.
+    pub(super) async fn compact(&self, space: Keyspace) -> Result<Compacted, Refusal> {
         self.flush().await?;
-        let is_complete = self.renewed_after(|view| view.compact()).await?;
-        if is_complete {
+        let compacted = self.renewed_after(move |view| view.compact(space)).await?;
+        if compacted == Compacted::Completely {
             self.flush().await?;
         }
-        Ok(is_complete)
+        Ok(compacted)
     }
 
     /// A flush drops only what no snapshot can read. So it is repeated after the loop has taken a new snapshot.
@@ -67,7 +67,7 @@ impl OwnStore {
 
     async fn renewed_after<T: Send + 'static>(
         &self,
-        work: fn(&dyn View) -> Result<T, ViewError>,
+        work: impl FnOnce(&dyn View) -> Result<T, ViewError> + Send + 'static,
     ) -> Result<T, Refusal> {
         let view = self.view.clone();
         let done = self.hub.env.blocking(move || work(&*view)).await;

@@ -1,38 +1,54 @@
-//! Writes all tables of a keyspace again, and gives up before that would stall the writer.
+//! Writes all tables of a keyspace again, and gives way before that would stall the writer.
 //!
-//! No other compaction of the keyspace can run in that time, so each flush brings it closer to [`RUNS_MAX`]. lsm-tree ends a
-//! compaction early only at an error of its filter. That sees no deleted rows, so it cannot act within a long range of them.
-use super::RUNS_MAX;
+//! In that time, the workers of fjall soon wait for this keyspace, and then compact no other one either. So each flush
+//! brings the store closer to [`RUNS_MAX`]. lsm-tree ends a compaction early only at an error of its filter. The filter
+//! gets no deleted rows, so it cannot act within a long range of them.
+use super::{Open, RUNS_MAX};
+use crate::view::{self, Compacted};
 use fjall::compaction::filter::{
     CompactionFilter, CompactionFilterResult, Context, Factory, ItemAccessor, Verdict,
 };
-use fjall::{AbstractTree, Keyspace, LsmError};
+use fjall::{AbstractTree, Keyspace, PersistMode};
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
-use std::sync::Arc;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
 
 /// The remaining runs leave the workers time to catch up.
 const RUNS_TOLERATED: usize = RUNS_MAX / 2;
-/// Counting the runs takes a lock.
+/// Counting the runs takes a lock in each keyspace.
 const ROWS_BETWEEN_CHECKS: u64 = 64;
 
 thread_local! {
-    /// The keyspace that this thread is about to compact. The workers of fjall use the same factory, and never give up.
-    static BEGINS: Cell<Option<Keyspace>> = const { Cell::new(None) };
+    /// The compaction that this thread is about to begin. The workers of fjall use the same factory, and never give way.
+    static BEGINS: Cell<Option<Arc<Attempt>>> = const { Cell::new(None) };
 }
 
-/// Returns false if it has given up. Blocks on the disk.
-pub(super) fn run(space: &Keyspace) -> fjall::Result<bool> {
-    BEGINS.set(Some(space.clone()));
-    let compacted = space.major_compact();
+struct Attempt {
+    space: Keyspace,
+    all: [Keyspace; 5],
+    /// Set when it gives way. lsm-tree would leave these tables until the next start.
+    unfinished: OnceLock<Vec<PathBuf>>,
+}
+
+/// Blocks on the disk.
+pub(super) fn run(store: &Open, space: view::Keyspace) -> fjall::Result<Compacted> {
+    let attempt = Arc::new(Attempt {
+        space: store.spaces[space as usize].clone(),
+        all: store.spaces.clone(),
+        unfinished: OnceLock::new(),
+    });
+    BEGINS.set(Some(attempt.clone()));
+    let compacted = attempt.space.major_compact();
     BEGINS.set(None);
-    match compacted {
-        Err(fjall::Error::Storage(LsmError::Io(it))) if it.kind() == ErrorKind::Interrupted => {
-            Ok(false)
-        }
-        compacted => compacted.map(|()| true),
-    }
+    let Some(unfinished) = attempt.unfinished.get() else {
+        return compacted.map(|()| Compacted::Completely);
+    };
+    // This is refused after a failed flush, whose table may be in use on the disk although it is not in memory.
+    store.database.persist(PersistMode::Buffer)?;
+    unfinished.iter().try_for_each(std::fs::remove_file)?;
+    Ok(Compacted::GaveWay)
 }
 
 /// Returns the factory that every keyspace must be opened with.
@@ -48,62 +64,66 @@ impl Factory for Filters {
     }
 
     fn make_filter(&self, _: &Context) -> Box<dyn CompactionFilter> {
-        let running = BEGINS.take().map(|space| Running {
-            first_table: space.tree.next_table_id(),
-            space,
-        });
-        Box::new(Filter { running, rows: 0 })
+        match BEGINS.take() {
+            Some(attempt) => Box::new(GivesWay {
+                first_table: attempt.space.tree.next_table_id(),
+                attempt,
+                rows: 0,
+            }),
+            None => Box::new(KeepsAll),
+        }
     }
 }
 
-/// Keeps all rows.
-struct Filter {
-    /// `None` in any other compaction.
-    running: Option<Running>,
+struct KeepsAll;
+
+impl CompactionFilter for KeepsAll {
+    fn filter_item(&mut self, _: ItemAccessor<'_>, _: &Context) -> CompactionFilterResult {
+        Ok(Verdict::Keep)
+    }
+}
+
+struct GivesWay {
+    attempt: Arc<Attempt>,
+    /// From this id on, tables belong to this compaction or to a flush.
+    first_table: u64,
     rows: u64,
 }
 
-struct Running {
-    space: Keyspace,
-    /// From this id on, tables belong to this compaction or to a flush.
-    first_table: u64,
-}
-
-impl CompactionFilter for Filter {
+impl CompactionFilter for GivesWay {
     fn filter_item(&mut self, _: ItemAccessor<'_>, _: &Context) -> CompactionFilterResult {
         self.rows += 1;
-        if let Some(running) = &self.running
-            && self.rows.is_multiple_of(ROWS_BETWEEN_CHECKS)
-            && running.space.tree.l0_run_count() > RUNS_TOLERATED
+        let is_crowded = |space: &Keyspace| space.tree.l0_run_count() > RUNS_TOLERATED;
+        if self.rows.is_multiple_of(ROWS_BETWEEN_CHECKS) && self.attempt.all.iter().any(is_crowded)
         {
-            running.remove_own_tables()?;
+            let tables = unused_tables(&self.attempt.space, self.first_table)?;
+            self.attempt.unfinished.get_or_init(|| tables);
             return Err(io::Error::from(ErrorKind::Interrupted).into());
         }
         Ok(Verdict::Keep)
     }
 }
 
-impl Running {
-    /// lsm-tree would leave them until the next start. They can be recognized only now, while other compactions still wait.
-    fn remove_own_tables(&self) -> io::Result<()> {
-        let tree = &self.space.tree;
-        let _no_flush = tree.get_flush_lock();
-        let version = tree.current_version();
-        let used: BTreeSet<u64> = version.iter_tables().map(|table| table.id()).collect();
-        for file in std::fs::read_dir(self.space.path().join("tables"))? {
-            let file = file?;
-            let id = file.file_name().to_str().and_then(|it| it.parse().ok());
-            if id.is_some_and(|id| id >= self.first_table && !used.contains(&id)) {
-                std::fs::remove_file(file.path())?;
-            }
+/// Returns the files from this id on that no flush has written. No other compaction may have run since that id.
+fn unused_tables(space: &Keyspace, first_table: u64) -> io::Result<Vec<PathBuf>> {
+    let _no_flush = space.tree.get_flush_lock();
+    let version = space.tree.current_version();
+    let used: BTreeSet<u64> = version.iter_tables().map(|table| table.id()).collect();
+    let mut unused = Vec::new();
+    for file in std::fs::read_dir(space.path().join("tables"))? {
+        let file = file?;
+        let id = file.file_name().to_str().and_then(|it| it.parse().ok());
+        if id.is_some_and(|id| id >= first_table && !used.contains(&id)) {
+            unused.push(file.path());
         }
-        Ok(())
     }
+    Ok(unused)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::view::Keyspace::{Head, Slots};
     use crate::view::View;
     use crate::view::lsm::LsmView;
 
@@ -119,29 +139,45 @@ mod tests {
         }
     }
 
-    fn files(space: &Keyspace) -> usize {
-        let folder = space.path().join("tables");
-        std::fs::read_dir(folder).unwrap().count()
+    #[test]
+    fn it_gives_way_to_writes_of_any_keyspace_and_leaves_no_tables_behind() {
+        for busy in [Head, Slots] {
+            let directory = tempfile::tempdir().unwrap();
+            let view = LsmView::open(directory.path()).unwrap();
+            let [head, busy] = [Head, busy].map(|it| &view.store.spaces[it as usize]);
+            add_runs(head, 1);
+            add_runs(busy, RUNS_TOLERATED + 1);
+            assert_eq!(view.compact(Head), Ok(Compacted::GaveWay));
+            let files = std::fs::read_dir(head.path().join("tables")).unwrap();
+            assert_eq!(files.count(), head.tree.table_count());
+            // Other compactions can continue, and do not give way.
+            add_runs(busy, RUNS_MAX - RUNS_TOLERATED);
+            view.store.reduce_runs().unwrap();
+            assert_eq!(busy.tree.l0_run_count(), 0);
+
+            add_runs(head, 3);
+            assert_eq!(view.compact(Head), Ok(Compacted::Completely));
+            assert_eq!(head.tree.table_count(), 1);
+            let rows = head.iter().map(|row| row.value().unwrap());
+            assert_eq!(rows.filter(|row| **row == [2]).count(), ROWS);
+        }
     }
 
     #[test]
-    fn it_gives_way_to_writes_and_leaves_no_tables_behind() {
+    fn tables_of_flushes_and_of_older_snapshots_stay() {
         let directory = tempfile::tempdir().unwrap();
         let view = LsmView::open(directory.path()).unwrap();
-        let space = &view.store.spaces[0];
-        add_runs(space, RUNS_TOLERATED + 1);
-        assert_eq!(view.compact(), Ok(false));
-        assert_eq!(files(space), RUNS_TOLERATED + 1);
-        // Other compactions can continue, and do not give up.
-        add_runs(space, RUNS_MAX - RUNS_TOLERATED);
-        view.store.reduce_runs().unwrap();
-        assert_eq!(space.tree.l0_run_count(), 0);
-
-        add_runs(space, RUNS_TOLERATED);
-        assert_eq!(view.compact(), Ok(true));
-        assert_eq!(space.tree.table_count(), 1);
-        let newest = [RUNS_TOLERATED as u8 - 1];
-        let rows = space.iter().map(|row| row.value().unwrap());
-        assert_eq!(rows.filter(|row| **row == newest).count(), ROWS);
+        let space = &view.store.spaces[Head as usize];
+        let add_unused = || {
+            let id = space.tree.get_next_table_id();
+            let path = space.path().join(format!("tables/{id}"));
+            std::fs::write(&path, "").unwrap();
+            path
+        };
+        add_unused();
+        let first_table = space.tree.next_table_id();
+        let own = add_unused();
+        add_runs(space, 2);
+        assert_eq!(unused_tables(space, first_table).unwrap(), [own]);
     }
 }

@@ -18,7 +18,7 @@ const CACHE_BYTES: u64 = 24 << 20;
 /// The size of a memtable in each keyspace. Two or three of the five keyspaces are busy, with two generations each,
 /// so the total is less than 64 MiB.
 const MEMTABLE_BYTES: u64 = 8 << 20;
-/// The same for slots. Their memtable has mostly replaced results, and takes more than twice its size in memory.
+/// The same for slots. Most rows in their memtable are overwritten results, and it takes more than twice its size in memory.
 const SLOT_MEMTABLE_BYTES: u64 = 2 << 20;
 /// When the journals are this large, quiet keyspaces are flushed too, so that old journals can go. A start reads all
 /// journals, and may keep their rows in memory. fjall allows no smaller limit.
