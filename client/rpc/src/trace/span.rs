@@ -76,6 +76,8 @@ struct Open {
     who: Who,
     /// Made at its first use, because its fields are formatted at once and most steps log nothing.
     log_span: OnceLock<tracing::Span>,
+    /// That use may be within the work for another request.
+    log_parent: tracing::Span,
     ends: Option<Instant>,
 }
 
@@ -85,6 +87,7 @@ impl Open {
     fn log_span(&self) -> &tracing::Span {
         self.log_span.get_or_init(|| {
             tracing::error_span!(
+                parent: &self.log_parent,
                 "request",
                 request_id = %format_args!("{:032x}", self.context.trace_id),
                 role = self.who.role,
@@ -158,6 +161,7 @@ impl Span {
                 name,
                 who,
                 log_span: OnceLock::new(),
+                log_parent: tracing::Span::current(),
                 ends: None,
             })
         });
