@@ -26,7 +26,7 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let last_lsn = found.findings.next_lsn() - 1;
     let cluster = hex::encode(found.cluster_id());
     let (fields, text) = (fields(&found, &cluster), text(&found, &cluster));
-    call.messages.note(&warning_of_older_copies(&found));
+    call.messages.warning(&warning_of_older_copies(&found));
     found.close().await;
     call.output
         .data("OfflineLog", last_lsn, fields, cluster.as_bytes(), &text)

@@ -46,9 +46,9 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let older_copies = warning_of_older_copies(&found);
     found.close().await;
     let promoted = promoted?;
-    call.messages.note(&older_copies);
+    call.messages.warning(&older_copies);
     if !left_out.is_empty() {
-        call.messages.note(&format!(
+        call.messages.warning(&format!(
             "warning: these units were not given, and may be refused when they return: {}\n  \
              do: if their directories exist, start nothing: move the new directory aside, and run this again with them",
             left_out.join(", ")
@@ -60,7 +60,7 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         ));
     }
     if lanes > 1 {
-        call.messages.note(
+        call.messages.warning(
             "warning: their order is not known, so in rare cases an acknowledged change among them may have no effect\n  \
              do: check the changes of the last second before the failure",
         );
@@ -72,11 +72,11 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         .collect();
     let (last_lsn, lost) = (promoted.next_lsn - 1, promoted.given_up);
     if !lost.is_empty() {
-        call.messages.note(
+        call.messages.warning(
             "warning: running clients may have seen lost records, and then refuse the older state\n  \
              do: stop mounts, gateways and other clients before you start the cluster, and start them again afterwards",
         );
-        call.messages.note(
+        call.messages.warning(
             "warning: the cluster will delete the bytes of the files in lost records\n  \
              do: if the missing log units may still be found, copy all data directories before you start the cluster",
         );

@@ -242,8 +242,8 @@ fn a_directory_that_an_earlier_promotion_has_lacked_is_refused() {
     std::fs::rename(early, &unit).expect("moved");
     // The older copy does not show that a record is missing.
     for line in [
-        "offline log inspect dev",
-        "offline log promote dev --to dev/sequencer-1 --dry-run",
+        "offline log inspect dev -q",
+        "offline log promote dev --to dev/sequencer-1 --dry-run -q",
     ] {
         let said = story.system.run(line.split(' ')).stderr;
         assert!(said.contains("if a directory is an older copy"), "{said}");
