@@ -118,7 +118,7 @@ async fn requests_reach_a_cluster_that_has_become_a_mirror() {
     }
 }
 
-/// FOLD-S6. The others do not depend on the request that has begun the check.
+/// FOLD-S6. No request depends on the one that has begun the check.
 #[tokio::test(start_paused = true)]
 async fn concurrent_requests_share_the_check_of_a_new_stream() {
     for is_first_dropped in [false, true] {
@@ -144,4 +144,23 @@ async fn concurrent_requests_share_the_check_of_a_new_stream() {
         assert!(answers.iter().all(Result::is_ok));
         assert_eq!(cluster.count("resolve"), before + 1);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_check_without_an_answer_is_not_shared_for_long() {
+    let cluster = Cluster::new();
+    cluster.state.lock().lists_primary = true;
+    let fs = after_some_changes(&cluster, Duration::from_secs(60)).await;
+    let (env, root, ms) = (&cluster.env, Address::root(0), Duration::from_millis);
+    let stat = || Box::pin(fs.stat(&root, When::Head));
+    cluster.state.lock().fate_of_reads = Some(Fate::Break);
+    assert!(env.timeout(ms(1), stat()).await.is_err());
+    env.sleep(ms(10)).await;
+
+    cluster.state.lock().fate_of_reads = Some(Fate::Drop);
+    let mut unanswered = stat();
+    assert!(env.timeout(ms(10), &mut unanswered).await.is_err());
+    cluster.state.lock().fate_of_reads = None;
+    env.sleep(ms(5000)).await;
+    env.timeout(ms(100), stat()).await.unwrap().unwrap();
 }
