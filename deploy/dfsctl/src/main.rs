@@ -34,6 +34,7 @@ use dfs_cli::{Call, Exit};
 use dfs_env::Env;
 use dfs_wire::roles::RoleName;
 use logging::Lines;
+use rustix::process::{Resource, getrlimit, setrlimit};
 use std::process::ExitCode;
 use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
@@ -48,6 +49,8 @@ const TAKEN_BACK_WITHIN: Duration = Duration::from_secs(1);
 /// Threads for blocking work take turns. With tokio's 10 s, the few calls of an idle server would keep all threads of a
 /// burst alive, and their memory.
 const IDLE_THREAD_KEPT: Duration = Duration::from_secs(1);
+/// The limit of open files that the service of systemd sets too.
+const OPEN_FILES: u64 = 65_536;
 
 fn main() -> ExitCode {
     let arguments = match arguments::parse(std::env::args_os().collect()) {
@@ -56,6 +59,7 @@ fn main() -> ExitCode {
     };
     let options = &arguments.options;
     logging::start(lines(&arguments.command), options.quiet, options.verbose);
+    raise_limit_of_open_files();
     let leaves_files = match &arguments.command {
         Command::Client(command) => command.leaves_files(),
         Command::Run(_) => true,
@@ -75,6 +79,16 @@ fn main() -> ExitCode {
         false => runtime.shutdown_background(),
     }
     exit.into()
+}
+
+/// Shells and systemd allow 1,024 unless a program asks for more. A large store alone keeps up to 900 files open.
+fn raise_limit_of_open_files() {
+    let mut limit = getrlimit(Resource::Nofile);
+    let wanted = OPEN_FILES.min(limit.maximum.unwrap_or(u64::MAX));
+    if limit.current.is_some_and(|current| current < wanted) {
+        limit.current = Some(wanted);
+        let _ = setrlimit(Resource::Nofile, limit); // `doctor` and an alert report a limit that stays low
+    }
 }
 
 fn lines(command: &Command) -> Lines {

@@ -120,3 +120,12 @@ fn what_members_do_and_lack_is_told_without_a_port_of_metrics() {
     system.refused(6, ["doctor", "--timeout", "300ms"]);
     system.refused(6, ["top", "-n", "1", "--timeout", "300ms"]);
 }
+
+#[test]
+fn the_limit_of_open_files_is_raised_as_far_as_it_is_allowed() {
+    let (system, mut command) = (System::new(), std::process::Command::new("sh"));
+    let line = "ulimit -Sn 100 && ulimit -Hn 500 && exec \"$0\" doctor --local . -o json";
+    system.settle(command.args(["-c", line, env!("CARGO_BIN_EXE_dfsctl")]));
+    let said = String::from_utf8(command.output().expect("it runs").stdout).expect("text");
+    assert!(said.contains("can open 500 files"), "{said}");
+}
