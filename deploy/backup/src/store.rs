@@ -1,6 +1,8 @@
 //! The place of an archive: a local directory, or a prefix in S3, GCS or Azure.
 mod bucket;
 mod credentials;
+#[cfg(test)]
+mod environment_tests;
 
 use std::error::Error as _;
 use std::fs::{self, DirBuilder, File};
@@ -18,7 +20,7 @@ use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{Error, GetOptions, ObjectMeta, ObjectStore, PutMode, PutPayload};
+use object_store::{Error, GetOptions, ListResult, ObjectMeta, ObjectStore, PutMode, PutPayload};
 
 /// No file of an archive is nearly as large. A larger one is not read into memory.
 const FILE_BYTES_MAX: u64 = 256 << 20;
@@ -37,6 +39,8 @@ const DENIALS: [&str; 9] = [
     "SignatureDoesNotMatch",
 ];
 const CREDENTIALS: &str = "Check the address, and the credentials in AWS_…, GOOGLE_… or AZURE_… of the process; then try again";
+/// Marks the error of a request to a bucket in which the library has panicked.
+const PANICKED: &str = "panicked";
 
 /// The address of an archive. It never has credentials, because a schedule writes it into the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -151,14 +155,21 @@ impl Store {
 
     /// Runs a request in a task that ends when this future is dropped. A request may hold the lock under which the library
     /// renews its credentials, so one that was started ahead and is not polled would block all others.
+    ///
+    /// Every request must run here, because the task also turns a panic into an error. The library panics if a value does
+    /// not fit into a header or a URL, and it reads some values only when it renews its credentials.
     async fn in_task<T: Send + 'static>(
         &self,
         request: BoxFuture<'static, Result<T, Error>>,
     ) -> Result<T, Error> {
         let tasks = Tasks::new(&self.env, "archive");
         let joined = tasks.env().spawn("request", request).await;
+        let is_bucket = matches!(*self.target, Target::Bucket { .. });
         joined.map_err(|end| Error::Generic {
-            store: "archive",
+            store: match is_bucket && end.is_panic() {
+                true => PANICKED,
+                false => "archive",
+            },
             source: end.to_string().into(),
         })?
     }
@@ -261,32 +272,43 @@ impl Store {
     async fn files(&self, directory: &str, enough: usize) -> Result<Vec<ObjectMeta>, Refusal> {
         let (mut files, mut tops) = (Vec::new(), vec![path_of(directory)]);
         if directory.is_empty() && matches!(*self.target, Target::Directory(_)) {
-            let root = self.objects.list_with_delimiter(None).await;
-            let root = root.map_err(|error| self.failed("list", directory, &error))?;
+            let root = self.children(directory).await?;
             (files, tops) = (root.objects, root.common_prefixes);
             tops.retain(|top| top.filename() != Some(LOST_AND_FOUND));
         }
-        for top in tops {
-            let mut found = self.objects.list(Some(&top));
-            while files.len() < enough {
-                let Some(file) = found.next().await else {
-                    break;
-                };
-                let file = file.map_err(|error| self.failed("list", directory, &error))?;
-                // Consoles and mounts of S3 and GCS store a folder as an empty object, which its own listing has.
-                if file.location != top {
-                    files.push(file);
+        let objects = self.objects.clone();
+        let list = async move {
+            for top in tops {
+                let mut found = objects.list(Some(&top));
+                while files.len() < enough {
+                    let Some(file) = found.next().await else {
+                        break;
+                    };
+                    let file = file?;
+                    // Consoles and mounts of S3 and GCS store a folder as an empty object, which its own listing has.
+                    if file.location != top {
+                        files.push(file);
+                    }
                 }
             }
-        }
-        Ok(files)
+            Ok::<_, Error>(files)
+        };
+        let listed = self.in_task(Box::pin(list)).await;
+        listed.map_err(|error| self.failed("list", directory, &error))
+    }
+
+    /// Returns the files and directories directly in a directory.
+    async fn children(&self, directory: &str) -> Result<ListResult, Refusal> {
+        let (objects, path) = (self.objects.clone(), path_of(directory));
+        let list = async move { objects.list_with_delimiter(Some(&path)).await };
+        let listed = self.in_task(Box::pin(list)).await;
+        listed.map_err(|error| self.failed("list", directory, &error))
     }
 
     /// Returns the numbers that name the files and directories in a directory, in ascending order.
     pub(crate) async fn numbers(&self, directory: &str) -> Result<Vec<u64>, Refusal> {
         let path = path_of(directory);
-        let found = self.objects.list_with_delimiter(Some(&path)).await;
-        let found = found.map_err(|error| self.failed("list", directory, &error))?;
+        let found = self.children(directory).await?;
         let files = found.objects.into_iter().map(|file| file.location);
         // The object of the folder `log/00000001` is not the chunk of LSN 1.
         let names = files.filter(|it| *it != path).chain(found.common_prefixes);
@@ -300,14 +322,19 @@ impl Store {
     pub(crate) async fn delete(&self, names: Vec<String>) -> Result<(), Refusal> {
         let paths: Vec<Result<Path, Error>> =
             names.into_iter().map(|it| Ok(path_of(&it))).collect();
-        let mut deleted = self.objects.delete_stream(stream::iter(paths).boxed());
-        while let Some(outcome) = deleted.next().await {
-            match outcome {
-                Ok(_) | Err(Error::NotFound { .. }) => {}
-                Err(error) => return Err(self.failed("delete files in", "", &error)),
+        let objects = self.objects.clone();
+        let delete = async move {
+            let mut deleted = objects.delete_stream(stream::iter(paths).boxed());
+            while let Some(outcome) = deleted.next().await {
+                match outcome {
+                    Ok(_) | Err(Error::NotFound { .. }) => {}
+                    Err(error) => return Err(error),
+                }
             }
-        }
-        Ok(())
+            Ok(())
+        };
+        let deleted = self.in_task(Box::pin(delete)).await;
+        deleted.map_err(|error| self.failed("delete files in", "", &error))
     }
 
     /// Deletes the unfinished files that killed writers have left in a local directory. Listings do not show them.
@@ -371,6 +398,9 @@ fn is_refused(error: &Error) -> bool {
 }
 
 fn failed(what: String, error: &Error) -> Refusal {
+    if matches!(error, Error::Generic { store, .. } if *store == PANICKED) {
+        return credentials::unusable(what);
+    }
     let said = error.to_string();
     let why = without_markup(&said);
     let mut cause = error.source();
