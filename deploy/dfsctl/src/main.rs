@@ -81,7 +81,7 @@ fn main() -> ExitCode {
     exit.into()
 }
 
-/// Shells and systemd allow 1,024 unless a program asks for more. A large store alone keeps up to 900 files open.
+/// Shells and systemd allow 1,024 unless a program asks for more. Each connection of a server needs one.
 fn raise_limit_of_open_files() {
     let mut limit = getrlimit(Resource::Nofile);
     let wanted = OPEN_FILES.min(limit.maximum.unwrap_or(u64::MAX));

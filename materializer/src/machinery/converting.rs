@@ -26,6 +26,7 @@ use super::config::SEARCH_STEP_MAX;
 use super::file_jobs::{self, AGAIN, ASK_MAX, EVERY, another_attempt, look};
 use super::hub::{ConversionProgress, RoleHub};
 use super::inventory::is_control_primary;
+use super::rest::Rest;
 use crate::control::Duty;
 use crate::control::placing::{self, Units};
 use crate::plan::moves::Move;
@@ -33,8 +34,6 @@ use crate::shard::{Answered, Work};
 use crate::state::{self, Convertible, ExtentKey, Search};
 use crate::view::{Snapshot, ViewError};
 
-/// After a search, there is a pause of this many times as long as the search took, without the time for copies.
-const REST: u32 = 20;
 /// The number of extents that are copied and recorded together. If the primary changes, at most as many copies may have been
 /// made in vain.
 const EXTENTS_PER_MOVE: usize = 64;
@@ -244,7 +243,7 @@ impl Converting {
                 self.end(lsn).await?;
             }
             let least = if failed.is_some() { AGAIN } else { EVERY };
-            return Ok(least.max(searched * REST));
+            return Ok(least.max(Rest::SEARCH.after(searched)));
         }
         Ok(Duration::ZERO)
     }

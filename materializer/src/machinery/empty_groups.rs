@@ -11,15 +11,13 @@ use dfs_wire::{Refusal, v1};
 
 use super::hub::{EmptyGroups, RoleHub};
 use super::open::view_failed;
+use super::rest::Rest;
 use crate::control::placing::Units;
 use crate::failure::is_slice_away;
 use crate::state::{self, GroupsInUse};
 
 /// Alerts wait for minutes, so counting this often is enough.
 const EVERY: Duration = Duration::from_secs(5);
-/// After each count, the next one waits this many times as long as the count took. So counting uses a small part of
-/// one thread, however large the map is.
-const REST: u32 = 20;
 /// The number of rows that are read between two pauses. This takes about a millisecond.
 const ROWS_PER_STEP: usize = 1024;
 const PAUSE: Duration = Duration::from_millis(2);
@@ -37,7 +35,7 @@ pub(crate) async fn run(hub: Arc<RoleHub>) {
             Err(refusal) => return hub.fail_at_store(refusal),
         }
         let took = hub.env.now().saturating_duration_since(begun);
-        rest = EVERY.max(took * REST);
+        rest = EVERY.max(Rest::SEARCH.after(took));
     }
 }
 

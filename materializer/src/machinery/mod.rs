@@ -52,7 +52,7 @@
 //! - `streams.rs`: receives requests and sends answers; `requester.rs`: the streams and tasks that wait for an answer from
 //!   the shard; `gathered.rs`: the reads of several clients that are answered together
 //! - `peers.rs`: streams to other materializers; `store_call.rs`: notes whether a read has got all their answers
-//! - `watched.rs`: the recent changes of the fold, for caches
+//! - `watched.rs`: the recent changes of the fold, for caches; `rest.rs`: the pauses of background work
 //! - `capabilities.rs`: adds capabilities for extents to answers
 //! - `lanes.rs`: appends; `traced.rs`: spans of sampled requests; `notes.rs`: log messages; `metrics.rs`: counts
 //! - `audited.rs`: passes denied requests and reads to the audit stream
@@ -110,6 +110,7 @@ mod reaping;
 mod records;
 mod refold;
 mod requester;
+mod rest;
 mod role;
 mod saved_expiry;
 mod scratch_store;

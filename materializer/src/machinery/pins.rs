@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::hub::RoleHub;
 use super::inventory::is_control_primary;
 use super::open::view_failed;
+use super::rest::Rest;
 use super::trim_pins;
 use crate::failure::unless_away;
 use crate::plan::pins::{Due, PinDuty, is_due};
@@ -24,8 +25,6 @@ use crate::view::{Read, Snapshot, ViewError};
 const EVERY: Duration = Duration::from_secs(1);
 /// The sequencer's pin is also checked after this time, because a late message of an earlier primary may have set it.
 const TRIM_AGAIN: Duration = Duration::from_secs(60);
-/// After a search through the block map, the next one waits for this many times as long as it took.
-const REST: u32 = 20;
 /// Point pins are measured only while a unit has less than one part in so many of its disk left for files.
 const FILLING_PARTS: u64 = 5;
 const PAUSE: Duration = Duration::from_millis(2);
@@ -160,7 +159,7 @@ async fn compare_budgets(hub: &RoleHub, next_search: &mut Instant) -> Result<(),
         searched = Searched::BucketAway;
         if let Some(found) = unless_away(search(hub, read::space).await)? {
             let now = hub.env.now();
-            *next_search = now + now.saturating_duration_since(begun) * REST;
+            *next_search = now + Rest::SEARCH.after(now - begun);
             (bytes, searched) = (found, Searched::Now);
         }
     }
@@ -221,7 +220,7 @@ async fn compare_with_space(
     if !pins.is_empty() && begun >= *next_search {
         *shares = search(hub, read::space_with_shares).await?;
         let now = hub.env.now();
-        *next_search = now + now.saturating_duration_since(begun) * REST;
+        *next_search = now + Rest::SEARCH.after(now - begun);
     }
     // A deleted pin leaves the list before the next search.
     let costs = pins.iter().filter_map(|pin| {

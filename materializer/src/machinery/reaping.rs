@@ -15,6 +15,7 @@ use super::config::SEARCH_STEP_MAX;
 use super::hub::RoleHub;
 use super::inventory::is_control_primary;
 use super::open::view_failed;
+use super::rest::Rest;
 use super::slices::reading;
 use crate::failure::is_slice_away;
 use crate::plan::reap::{
@@ -26,8 +27,6 @@ use crate::state::{self, REAPED};
 use crate::view::{Read, Snapshot, ViewError};
 
 const EVERY: Duration = Duration::from_secs(1);
-/// After a round, the search pauses for this many times as long as it took. Removing what it has found does not count.
-const REST: u32 = 20;
 /// Extents whose session was still open are checked again after this time.
 const SESSIONS_AGAIN: Duration = Duration::from_secs(10);
 /// The number of rows that are read between two pauses. This takes a few milliseconds.
@@ -91,7 +90,8 @@ pub(crate) async fn run(hub: Arc<RoleHub>) {
             }
             Err(Stop::StoreFailed(refusal)) => return hub.fail_at_store(refusal),
         }
-        rest = EVERY.max(std::mem::take(&mut reaper.searched) * REST);
+        // Removing what the search has found does not count.
+        rest = EVERY.max(Rest::SEARCH.after(std::mem::take(&mut reaper.searched)));
     }
 }
 

@@ -222,7 +222,7 @@ impl LsmView {
             // This call writes nothing, and is refused if a worker has died.
             let alive = self.store.database.persist(PersistMode::Buffer);
             alive.map_err(|error| self.failed(&error))?;
-            let reduced = self.store.reduce_runs();
+            let reduced = self.store.reduce_runs(RUNS_MAX);
             reduced.map_err(|error| self.failed(&error))?;
             hold_thread(ROOM_EVERY);
         }

@@ -8,9 +8,7 @@ use tokio::time::Instant;
 use super::comparisons::{Comparison, Comparisons, Coverage};
 use super::listening::incarnation;
 use crate::machinery::hub::{Damage, RoleHub, UnitDamage};
-
-/// After each publication, changes of single extents wait this many times as long as it took.
-const REST: u32 = 20;
+use crate::machinery::rest::Rest;
 
 /// A change of these values is published immediately.
 #[derive(PartialEq, Eq)]
@@ -22,7 +20,7 @@ struct Basis {
 
 #[derive(Default)]
 pub(super) struct DamagePublisher {
-    /// The basis of the last publication, its number of changes, and when the next one may follow.
+    /// The basis of the last publication, its number of changes, and when changes of single extents may follow.
     last: Option<(Basis, u64, Instant)>,
 }
 
@@ -56,7 +54,7 @@ impl DamagePublisher {
             disputed: comparisons.disputed.clone(),
         }));
         let now = hub.env.now();
-        let again = now + now.saturating_duration_since(begun) * REST;
+        let again = now + Rest::REPORT.after(now - begun);
         self.last = Some((basis, changes, again));
     }
 }

@@ -20,13 +20,12 @@ use crate::failure::unless_away;
 use crate::machinery::config::TURN;
 use crate::machinery::hub::{InventoryReport, RoleHub};
 use crate::machinery::open::view_failed;
+use crate::machinery::rest::Rest;
 use crate::machinery::slices::reading;
 use crate::state::{self, ExtentKey, Reference};
 
-/// The minimum time between two publications. After each, there is also a pause of `REST` times as long as the
-/// publication took.
+/// The minimum time between two publications.
 const EVERY: Duration = Duration::from_secs(1);
-const REST: u32 = 20;
 /// The number of extents that are read in one step when last copies are counted.
 const ROWS_PER_LOOK: usize = 16_384;
 
@@ -159,7 +158,7 @@ impl Publishing {
         let now = self.hub.env.now();
         let least = if judged.is_some() { EVERY } else { TURN };
         let took = now.saturating_duration_since(begun);
-        self.report = Some((now + least.max(took * REST), judged));
+        self.report = Some((now + least.max(Rest::REPORT.after(took)), judged));
     }
 
     async fn read_groups(&self) -> Result<(Groups, v1::Settings), Refusal> {

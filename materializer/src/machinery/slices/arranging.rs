@@ -13,6 +13,7 @@ use crate::control::slicing::{self, Node, Piece};
 use crate::machinery::agreement::replicas;
 use crate::machinery::hub::RoleHub;
 use crate::machinery::inventory::is_control_primary;
+use crate::machinery::rest::Rest;
 use crate::plan::slices::MapOf;
 use crate::shard::Work;
 use crate::slices::Sizes;
@@ -20,8 +21,8 @@ use crate::state::{self, slices};
 use crate::view::{ROWS_MAX, Snapshot, ViewError};
 
 const EVERY: Duration = Duration::from_secs(1);
-/// After a measurement, the next one waits for this many times as long.
-const REST: u32 = 2;
+/// After a measurement.
+const REST: Rest = Rest::times(2);
 /// A measurement finds about this many places for splits for each node.
 const PIECES_PER_NODE: u64 = 32;
 /// A record that is not folded within this time is tried again in the next round.
@@ -115,7 +116,7 @@ impl Arranger {
         if is_due || is_unassigned {
             let pieces = measure(hub, map, &sizes, nodes).await;
             slicing::resize(&mut new, &pieces, nodes);
-            let rests_until = hub.env.now() + (hub.env.now() - begun) * REST;
+            let rests_until = hub.env.now() + REST.after(hub.env.now() - begun);
             self.measured = Some(Measured {
                 sizes,
                 nodes,

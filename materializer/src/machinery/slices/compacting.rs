@@ -3,10 +3,11 @@ use dfs_env::Env;
 use dfs_wire::Refusal;
 use tokio::time::Instant;
 
+use crate::machinery::rest::Rest;
 use crate::view::{Compacted, Keyspace};
 
-/// After an attempt that has given way to writes, the next one waits for this many times as long.
-const REST: u32 = 4;
+/// After an attempt that has given way to writes.
+const REST: Rest = Rest::times(4);
 
 #[derive(Default)]
 pub(super) struct Compactions {
@@ -34,7 +35,7 @@ impl Compactions {
             let begun = env.now();
             if compact(*space).await? == Compacted::GaveWay {
                 self.pending = pending[done..].to_vec();
-                self.rests_until = Some(env.now() + (env.now() - begun) * REST);
+                self.rests_until = Some(env.now() + REST.after(env.now() - begun));
                 break;
             }
         }
@@ -66,8 +67,8 @@ mod tests {
         let mut compactions = Compactions::default();
         compactions.request();
         compactions.run(env, compact).await.unwrap();
-        assert!(!compactions.is_due(env.now() + TAKES * (REST - 1)));
-        env.sleep(TAKES * (REST + 1)).await;
+        assert!(!compactions.is_due(env.now() + TAKES * 3));
+        env.sleep(TAKES * 5).await;
         assert!(compactions.is_due(env.now()));
         compactions.run(env, compact).await.unwrap();
         assert!(!compactions.is_due(env.now()));

@@ -16,6 +16,7 @@ use super::own_store::OwnStore;
 use super::{from_log, holdings};
 use crate::fold::PartChange;
 use crate::machinery::hub::{Basis, RoleHub};
+use crate::machinery::rest::Rest;
 use crate::state::slices;
 use crate::view::{KeySet, View};
 
@@ -25,9 +26,8 @@ const AGAIN: Duration = Duration::from_millis(250);
 const EVERY: Duration = Duration::from_secs(2);
 /// With fewer records in that time, the store would not compact itself soon, and a compaction can probably end.
 const QUIET_RECORDS: u64 = 200;
-/// After a comparison with the log, the next one waits for this many times as long, because reports may never end.
-const CHECK_REST: u32 = 4;
-const CHECK_REST_MAX: Duration = Duration::from_hours(1);
+/// After a comparison with the log, because reports of damage may never end.
+const CHECK_REST: Rest = Rest::times(4);
 
 struct Keeper {
     store: OwnStore,
@@ -123,8 +123,11 @@ impl Keeper {
         if !self.compactions.is_due(env.now()) || !store.can_compact().await {
             return Ok(());
         }
+        // The first flush writes the deletions to tables. The second frees the space of the keyspaces that were finished.
+        store.flush().await?;
         let compact = |space| store.compact(space);
-        self.compactions.run(env, compact).await
+        self.compactions.run(env, compact).await?;
+        store.flush().await
     }
 
     /// FOLD-D8: fails if the store differs from the log.
@@ -140,7 +143,7 @@ impl Keeper {
             _ => hub.slices.is_suspected.store(false, Ordering::Relaxed),
         }
         let now = hub.env.now();
-        self.next_check = now + CHECK_REST_MAX.min((now - begun) * CHECK_REST);
+        self.next_check = now + CHECK_REST.after(now - begun);
         Ok(())
     }
 

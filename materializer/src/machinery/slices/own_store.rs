@@ -49,18 +49,13 @@ impl OwnStore {
             .await
     }
 
-    /// Frees the space of deleted rows in a keyspace.
+    /// Drops the flushed deletions of a keyspace. The next flush frees their space.
     pub(super) async fn compact(&self, space: Keyspace) -> Result<Compacted, Refusal> {
-        self.flush().await?;
-        let compacted = self.renewed_after(move |view| view.compact(space)).await?;
-        if compacted == Compacted::Completely {
-            self.flush().await?;
-        }
-        Ok(compacted)
+        self.renewed_after(move |view| view.compact(space)).await
     }
 
     /// A flush drops only what no snapshot can read. So it is repeated after the loop has taken a new snapshot.
-    async fn flush(&self) -> Result<(), Refusal> {
+    pub(super) async fn flush(&self) -> Result<(), Refusal> {
         self.renewed_after(|view| view.flush()).await?;
         self.renewed_after(|view| view.flush()).await
     }

@@ -11,16 +11,14 @@ use super::{differences, holdings};
 use crate::machinery::hub::RoleHub;
 use crate::machinery::inventory::is_control_primary;
 use crate::machinery::open::view_failed;
+use crate::machinery::rest::Rest;
 use crate::machinery::streams::{Body, Reply, Stream};
 use crate::slices::digest;
 use crate::state::{self, slices};
 use crate::view::{Keys, ROWS_MAX};
 
 const EVERY: Duration = Duration::from_secs(60);
-/// After a comparison, the next one waits for this many times as long.
-const REST: u32 = 200;
-/// But a comparison that was stalled must not delay the next one for weeks.
-const REST_MAX: Duration = Duration::from_hours(24);
+const REST: Rest = Rest::times(200).at_most(Duration::from_hours(24));
 
 /// Runs until the role ends.
 pub(crate) async fn run(hub: Arc<RoleHub>) {
@@ -34,7 +32,7 @@ pub(crate) async fn run(hub: Arc<RoleHub>) {
         {
             tracing::debug!(%refusal, "comparing the slices was put off");
         }
-        rest = ((hub.env.now() - begun) * REST).clamp(EVERY, REST_MAX);
+        rest = EVERY.max(REST.after(hub.env.now() - begun));
     }
 }
 

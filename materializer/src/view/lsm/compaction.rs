@@ -1,15 +1,15 @@
 //! Runs the compactions that the workers of fjall do not start.
-use super::{RUNS_MAX, Store};
+use super::Store;
 use fjall::compaction::Leveled;
 use fjall::{AbstractTree, Keyspace};
 use std::sync::Arc;
 
 impl Store {
-    /// Compacts a keyspace that has too many runs, unless a worker is compacting. Blocks on the disk.
+    /// Compacts a keyspace that has more than this many runs, unless a worker is compacting. Blocks on the disk.
     ///
-    /// Workers look for a compaction only after a flush, and nothing is flushed while writers wait.
-    pub(super) fn reduce_runs(&self) -> fjall::Result<()> {
-        let is_crowded = |it: &&Keyspace| it.tree.l0_run_count() > RUNS_MAX;
+    /// Workers look for a compaction only after a flush, and nothing is flushed while writers wait or the store is idle.
+    pub(super) fn reduce_runs(&self, runs_max: usize) -> fjall::Result<()> {
+        let is_crowded = |it: &&Keyspace| it.tree.l0_run_count() > runs_max;
         let crowded = self.spaces.iter().find(is_crowded);
         let Some(space) = crowded.filter(|_| self.database.active_compactions() == 0) else {
             return Ok(());
@@ -25,7 +25,7 @@ impl Store {
 mod tests {
     use super::*;
     use crate::view::View;
-    use crate::view::lsm::LsmView;
+    use crate::view::lsm::{LsmView, RUNS_MAX};
 
     #[test]
     fn a_writer_does_not_wait_for_idle_workers() {

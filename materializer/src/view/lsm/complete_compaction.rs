@@ -3,7 +3,7 @@
 //! In that time, the workers of fjall soon wait for this keyspace, and then compact no other one either. So each flush
 //! brings the store closer to [`RUNS_MAX`]. lsm-tree ends a compaction early only at an error of its filter. The filter
 //! gets no deleted rows, so it cannot act within a long range of them.
-use super::{Open, RUNS_MAX};
+use super::{RUNS_MAX, Store};
 use crate::view::{self, Compacted};
 use fjall::compaction::filter::{
     CompactionFilter, CompactionFilterResult, Context, Factory, ItemAccessor, Verdict,
@@ -33,7 +33,13 @@ struct Attempt {
 }
 
 /// Blocks on the disk.
-pub(super) fn run(store: &Open, space: view::Keyspace) -> fjall::Result<Compacted> {
+pub(super) fn run(store: &Store, space: view::Keyspace) -> fjall::Result<Compacted> {
+    // In an idle store these runs would stay, and each attempt would give way at once.
+    store.reduce_runs(RUNS_TOLERATED)?;
+    attempt(store, space)
+}
+
+fn attempt(store: &Store, space: view::Keyspace) -> fjall::Result<Compacted> {
     let attempt = Arc::new(Attempt {
         space: store.spaces[space as usize].clone(),
         all: store.spaces.clone(),
@@ -147,12 +153,12 @@ mod tests {
             let [head, busy] = [Head, busy].map(|it| &view.store.spaces[it as usize]);
             add_runs(head, 1);
             add_runs(busy, RUNS_TOLERATED + 1);
-            assert_eq!(view.compact(Head), Ok(Compacted::GaveWay));
+            assert_eq!(attempt(&view.store, Head).unwrap(), Compacted::GaveWay);
             let files = std::fs::read_dir(head.path().join("tables")).unwrap();
             assert_eq!(files.count(), head.tree.table_count());
             // Other compactions can continue, and do not give way.
             add_runs(busy, RUNS_MAX - RUNS_TOLERATED);
-            view.store.reduce_runs().unwrap();
+            view.store.reduce_runs(RUNS_MAX).unwrap();
             assert_eq!(busy.tree.l0_run_count(), 0);
 
             add_runs(head, 3);
@@ -161,6 +167,15 @@ mod tests {
             let rows = head.iter().map(|row| row.value().unwrap());
             assert_eq!(rows.filter(|row| **row == [2]).count(), ROWS);
         }
+    }
+
+    #[test]
+    fn it_does_not_give_way_to_the_runs_of_an_idle_store() {
+        let directory = tempfile::tempdir().unwrap();
+        let view = LsmView::open(directory.path()).unwrap();
+        add_runs(&view.store.spaces[Head as usize], 1);
+        add_runs(&view.store.spaces[Slots as usize], RUNS_TOLERATED + 1);
+        assert_eq!(view.compact(Head), Ok(Compacted::Completely));
     }
 
     #[test]

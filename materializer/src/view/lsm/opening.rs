@@ -5,6 +5,7 @@ use bytes::Bytes;
 use dfs_env::hold_thread;
 use fjall::config::PartitioningPolicy;
 use fjall::{Database, KeyspaceCreateOptions, Readable};
+use rustix::process::{Resource, getrlimit};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -86,6 +87,12 @@ fn check_made(path: &Path) -> std::io::Result<Result<(), ViewError>> {
     Ok(Ok(()))
 }
 
+/// Returns how many tables stay open, for this limit of open files. The process also needs connections, segments and
+/// sometimes a second store. fjall panics below 10, and keeps 900 by default.
+fn open_tables(limit: Option<u64>) -> usize {
+    (limit.unwrap_or(u64::MAX) / 4).clamp(10, 900) as usize
+}
+
 /// Opens the database. The previous one may still be closing on a separate thread.
 fn open_database(path: &Path, is_temporary: bool) -> Result<Database, ViewError> {
     let (steps, step) = CLOSING;
@@ -93,6 +100,7 @@ fn open_database(path: &Path, is_temporary: bool) -> Result<Database, ViewError>
         let builder = Database::builder(path).worker_threads(WORKER_THREADS);
         let builder = builder
             .max_journaling_size(JOURNALS_BYTES)
+            .max_cached_files(Some(open_tables(getrlimit(Resource::Nofile).current)))
             .with_compaction_filter_factories(Arc::new(|_| Some(complete_compaction::filters())))
             .temporary(is_temporary);
         match builder.cache_size(CACHE_BYTES).open() {
