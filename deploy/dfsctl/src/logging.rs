@@ -20,10 +20,10 @@ pub(crate) enum Lines {
 /// leader's lease has expired. It also returns them, and the sequencer tries again or passes them to its caller.
 const SERVER: &str = "warn,openraft=error,openraft::raft::api::management=off,\
                       dfsctl=info,dfs_node=info,dfs_sequencer=info,dfs_materializer=info,dfs_log_units=info,dfs_mirror=info";
-/// This library logs every missing key as an error, and signatures for debugging.
-const WITHOUT_S3S: &str = "s3s=off";
-/// This module logs an error when a store ends a compaction on purpose. It also returns real errors, and its callers log them.
-const WITHOUT_COMPACTIONS: &str = "lsm_tree::compaction::worker=off";
+/// These log only if a filter names them:
+/// - s3s logs every missing key as an error, and signatures for debugging.
+/// - lsm-tree logs an error when a store ends a compaction on purpose. Real errors are returned, and logged by the store.
+const SILENCED: &str = "s3s=off,lsm_tree::compaction::worker=off";
 
 /// Starts the log. Call it once, before anything is logged.
 pub(crate) fn start(lines: Lines, quiet: bool, verbose: u8) {
@@ -38,9 +38,7 @@ pub(crate) fn start(lines: Lines, quiet: bool, verbose: u8) {
         (false, _) => "trace",
     };
     let subscriber = tracing_subscriber::fmt()
-        .with_env_filter(filter(&format!(
-            "{level},{WITHOUT_S3S},{WITHOUT_COMPACTIONS}"
-        )))
+        .with_env_filter(filter(level))
         .with_writer(std::io::stderr)
         // Otherwise, an error while writing the log, such as a full disk, would cause a panic and end the role that
         // logs.
@@ -73,10 +71,28 @@ fn filter(level: &str) -> EnvFilter {
         let Some(asked) = text_variable(name) else {
             continue;
         };
-        match EnvFilter::try_new(&asked) {
+        match EnvFilter::try_new(silenced(&asked)) {
             Ok(filter) => return filter,
             Err(e) => dfs_cli::say(&format!("{name} is ignored: {e}")),
         }
     }
-    EnvFilter::new(level)
+    EnvFilter::new(silenced(level))
+}
+
+/// Puts [`SILENCED`] first, because the later of two directives for one target wins.
+fn silenced(directives: &str) -> String {
+    format!("{SILENCED},{directives}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn silenced_libraries_log_only_if_they_are_named() {
+        let effective = |asked| EnvFilter::new(silenced(asked)).to_string();
+        assert!(effective("debug").contains("s3s=off"));
+        let named = effective("s3s=debug");
+        assert!(named.contains("s3s=debug") && !named.contains("s3s=off"));
+    }
 }
