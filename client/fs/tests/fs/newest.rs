@@ -65,8 +65,7 @@ async fn where_nobody_has_a_newer_state_only_a_read_that_may_be_stale_is_answere
 async fn a_log_with_other_records_is_not_used_unless_it_was_promoted() {
     for is_promoted in [false, true] {
         let cluster = Cluster::new();
-        cluster.state.lock().lists_primary = true; // so the client has only one stream
-        let fs = after_some_changes(&cluster, Duration::from_secs(10)).await;
+        let fs = with_broken_stream(&cluster).await;
         let seen = cluster.state.lock().namespace.lsn;
         let (root, new) = (Address::root(0), Address::new("/new").unwrap());
         cluster.state.lock().later_us = 1000;
@@ -118,18 +117,26 @@ async fn requests_reach_a_cluster_that_has_become_a_mirror() {
     }
 }
 
-/// FOLD-S6. No request depends on the one that has begun the check.
+/// Returns a client whose only stream has broken, so its next request checks the log.
+async fn with_broken_stream(cluster: &std::sync::Arc<Cluster>) -> Fs {
+    cluster.state.lock().lists_primary = true;
+    let fs = after_some_changes(cluster, Duration::from_secs(60)).await;
+    cluster.state.lock().fate_of_reads = Some(Fate::Break);
+    let (env, root, ms) = (&cluster.env, Address::root(0), Duration::from_millis);
+    let stat = Box::pin(fs.stat(&root, When::Head));
+    assert!(env.timeout(ms(1), stat).await.is_err());
+    env.sleep(ms(10)).await;
+    fs
+}
+
+/// FOLD-S6. The other requests get their answers even if the first one is dropped.
 #[tokio::test(start_paused = true)]
 async fn concurrent_requests_share_the_check_of_a_new_stream() {
     for is_first_dropped in [false, true] {
         let cluster = Cluster::new();
-        cluster.state.lock().lists_primary = true; // so the client has only one stream
-        let fs = after_some_changes(&cluster, Duration::from_secs(10)).await;
+        let fs = with_broken_stream(&cluster).await;
         let (env, root, ms) = (&cluster.env, Address::root(0), Duration::from_millis);
         let stat = || Box::pin(fs.stat(&root, When::Head));
-        cluster.state.lock().fate_of_reads = Some(Fate::Break);
-        assert!(env.timeout(ms(1), stat()).await.is_err());
-        env.sleep(ms(10)).await;
 
         cluster.state.lock().fate_of_reads = Some(Fate::Delay(100));
         let before = cluster.count("resolve");
@@ -149,13 +156,9 @@ async fn concurrent_requests_share_the_check_of_a_new_stream() {
 #[tokio::test(start_paused = true)]
 async fn a_check_without_an_answer_is_not_shared_for_long() {
     let cluster = Cluster::new();
-    cluster.state.lock().lists_primary = true;
-    let fs = after_some_changes(&cluster, Duration::from_secs(60)).await;
+    let fs = with_broken_stream(&cluster).await;
     let (env, root, ms) = (&cluster.env, Address::root(0), Duration::from_millis);
     let stat = || Box::pin(fs.stat(&root, When::Head));
-    cluster.state.lock().fate_of_reads = Some(Fate::Break);
-    assert!(env.timeout(ms(1), stat()).await.is_err());
-    env.sleep(ms(10)).await;
 
     cluster.state.lock().fate_of_reads = Some(Fate::Drop);
     let mut unanswered = stat();

@@ -76,7 +76,7 @@ struct Open {
     who: Who,
     /// Made at its first use, because its fields are formatted at once and most steps log nothing.
     log_span: OnceLock<tracing::Span>,
-    /// That use may be within the work for another request.
+    /// Saved at the start, because the log span may first be used during another request.
     log_parent: tracing::Span,
     ends: Option<Instant>,
 }
