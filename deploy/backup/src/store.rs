@@ -39,8 +39,6 @@ const DENIALS: [&str; 9] = [
     "SignatureDoesNotMatch",
 ];
 const CREDENTIALS: &str = "Check the address, and the credentials in AWS_…, GOOGLE_… or AZURE_… of the process; then try again";
-/// Marks the error of a request to a bucket in which the library has panicked.
-const PANICKED: &str = "panicked";
 
 /// The address of an archive. It never has credentials, because a schedule writes it into the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -166,11 +164,11 @@ impl Store {
         let joined = tasks.env().spawn("request", request).await;
         let is_bucket = matches!(*self.target, Target::Bucket { .. });
         joined.map_err(|end| Error::Generic {
-            store: match is_bucket && end.is_panic() {
-                true => PANICKED,
-                false => "archive",
+            store: "archive",
+            source: match is_bucket && end.is_panic() {
+                true => Box::new(credentials::Panicked),
+                false => end.to_string().into(),
             },
-            source: end.to_string().into(),
         })?
     }
 
@@ -398,7 +396,7 @@ fn is_refused(error: &Error) -> bool {
 }
 
 fn failed(what: String, error: &Error) -> Refusal {
-    if matches!(error, Error::Generic { store, .. } if *store == PANICKED) {
+    if matches!(error, Error::Generic { source, .. } if source.is::<credentials::Panicked>()) {
         return credentials::unusable(what);
     }
     let said = error.to_string();

@@ -81,12 +81,18 @@ fn one_line(what: &str, key: &str, value: &str) -> Result<String, Refusal> {
     Err(Refusal::new(Code::Invalid, what, why).advice(advice))
 }
 
-/// Returns the refusal for a request in which the library has panicked. It omits the text of the panic, because nothing
-/// guarantees that this text is free of secrets.
+/// The error of a request to a bucket in which the library has panicked.
+#[derive(Debug, thiserror::Error)]
+#[error("the client of the store has panicked")]
+pub(super) struct Panicked;
+
+/// Explains [`Panicked`]. It omits the text of the panic, which may have a secret, because refusals also reach other users.
 pub(super) fn unusable(what: String) -> Refusal {
-    let why = "the client of the store has panicked, probably because a credential or an address does not fit into an HTTP request";
-    let advice = "Remove newlines, spaces and quotes from the variables AWS_…, GOOGLE_…, GCE_METADATA_…, AZURE_… and IDENTITY_… \
-                  of the process, and from the file in AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE; then try again";
+    let why = format!(
+        "{Panicked}, probably because a credential or an address does not fit into an HTTP request"
+    );
+    let advice = "Check that no URL in AWS_…, GOOGLE_…, GCE_METADATA_…, AZURE_… or IDENTITY_… has a space or a quote, and that no token \
+                  ends with a newline, also in the file in AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE. After changing a variable, restart the process";
     Refusal::new(Code::Invalid, what, why).advice(advice)
 }
 

@@ -1,7 +1,6 @@
 //! Uses buckets in child processes, because the library reads the environment of its process.
 //!
-//! A child has only the variables of its test. Each test must point the store, and the source of its credentials if it
-//! has one, at `MOCK`. Otherwise the library would ask a metadata address or a real cloud.
+//! All stores and sources of credentials point at `MOCK`, so no test asks a metadata address or a real cloud.
 use std::time::Duration;
 
 use dfs_env::{Env, given};
@@ -17,7 +16,7 @@ const TOKEN_FILE: &str = "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE";
 const PANICKED: &str = "the client of the store has panicked";
 const CALLS: usize = 6;
 /// `MOCK` in a value stands for the host and port of the mock.
-const ENDPOINTS: [(&str, &str); 7] = [
+const ENDPOINTS: [(&str, &str); 11] = [
     ("AWS_ENDPOINT", "http://MOCK"),
     ("AWS_ALLOW_HTTP", "true"),
     ("GOOGLE_BASE_URL", "http://MOCK"),
@@ -25,14 +24,17 @@ const ENDPOINTS: [(&str, &str); 7] = [
     ("AZURE_STORAGE_ENDPOINT", "http://MOCK"),
     ("AZURE_ALLOW_HTTP", "true"),
     ("AZURE_STORAGE_ACCOUNT_NAME", "account"),
+    ("AWS_METADATA_ENDPOINT", "http://MOCK"),
+    ("GCE_METADATA_HOST", "MOCK"),
+    ("GCE_METADATA_IP", "MOCK"),
+    ("IDENTITY_ENDPOINT", "http://MOCK"),
 ];
 
-/// Makes each kind of request, and prints its outcome. It does nothing unless `run` has started it.
+/// Makes each kind of request, and prints its outcome.
 #[tokio::test]
+#[ignore = "`run` starts it in a process of its own"]
 async fn child() {
-    let Some(target) = given::text_variable(TARGET) else {
-        return;
-    };
+    let target = given::text_variable(TARGET).unwrap();
     let (env, target) = (Env::real(), target.parse::<Target>().unwrap());
     let store = match Store::open(&env, &target, IfMissing::Refuse).await {
         Ok(store) => store,
@@ -88,7 +90,12 @@ async fn run(scheme: &str, variables: &[(&str, &str)]) -> Outcome {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mock = listener.local_addr().unwrap().to_string();
     let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args(["--exact", "store::environment_tests::child", "--nocapture"]);
+    command.args([
+        "--exact",
+        "store::environment_tests::child",
+        "--ignored",
+        "--nocapture",
+    ]);
     command.env_clear().kill_on_drop(true);
     command.env(TARGET, format!("{scheme}://bucket"));
     for &(name, value) in ENDPOINTS.as_slice().iter().chain(variables) {
@@ -144,11 +151,10 @@ async fn a_variable_with_two_lines_is_named_as_it_was_set() {
 #[tokio::test]
 async fn every_request_is_refused_if_the_library_panics() {
     let s3 = [("AWS_METADATA_ENDPOINT", "http://MOCK/a b")];
-    let gcs = [("GCE_METADATA_HOST", "MOCK\n"), ("GCE_METADATA_IP", "MOCK")];
+    let gcs = [("GCE_METADATA_HOST", "MOCK\n")];
     // A client secret without a client id is not used.
     let azure = [
         ("AZURE_CLIENT_SECRET", "hidden"),
-        ("IDENTITY_ENDPOINT", "http://MOCK"),
         ("IDENTITY_HEADER", "hidden\n"),
     ];
     for (scheme, variables) in [("s3", &s3[..]), ("gs", &gcs[..]), ("az", &azure[..])] {
