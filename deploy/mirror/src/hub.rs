@@ -92,6 +92,8 @@ pub(crate) struct Hub {
     pub(crate) fetched_bytes: AtomicU64,
     /// LOG-M4: the Raft index of the newest members whose usable units held all extents; 0 if there were none.
     pub(crate) judged_index: AtomicU64,
+    /// The LSN of the journal up to which the served state has all entries; 0 if none is served.
+    pub(crate) folded_lsn: AtomicU64,
     pub(crate) is_seeding: AtomicBool,
     pub(crate) has_stepped_down: AtomicBool,
     /// The damaged copies for which this process has completed a seed.
@@ -130,6 +132,7 @@ impl Hub {
             lag: Mutex::default(),
             fetched_bytes: AtomicU64::new(0),
             judged_index: AtomicU64::new(0),
+            folded_lsn: AtomicU64::new(0),
             is_seeding: AtomicBool::new(false),
             has_stepped_down: AtomicBool::new(false),
             tried_damage: Mutex::default(),

@@ -286,6 +286,12 @@ impl Reader {
         self.entries.is_empty() && self.next_lsn >= end_lsn
     }
 
+    /// Returns an LSN up to which all entries were returned.
+    pub(crate) fn passed_lsn(&self) -> u64 {
+        let unread = self.entries.front().map_or(self.next_lsn, |(lsn, _)| *lsn);
+        unread.saturating_sub(1)
+    }
+
     /// Returns the next entry with the LSN of its last record, or `None` if the next records complete none. Dropping
     /// the future loses nothing.
     pub(crate) async fn read(&mut self) -> Result<Option<(u64, Entry)>, Refusal> {

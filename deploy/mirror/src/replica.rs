@@ -1,5 +1,6 @@
 //! Folds the journal, and publishes the states of the source (MIRROR-M2, MIRROR-M3).
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dfs_env::Tasks;
@@ -32,6 +33,7 @@ pub(crate) async fn run(hub: Arc<Hub>) {
             outcome = Box::pin(follow(&hub, base)) => outcome,
         };
         hub.mirrored.send_replace(None);
+        hub.folded_lsn.store(0, Ordering::Relaxed);
         let Err(refusal) = outcome else { continue };
         // A replica that the trim has overtaken only loads the newer base.
         if refusal.code() != Code::Trimmed {
@@ -79,6 +81,9 @@ async fn follow(hub: &Arc<Hub>, base: v1::MirrorBase) -> Result<(), Refusal> {
             is_served = true;
             hub.note(Job::Replica, None);
             hub.mirrored.send_replace(Some(folding.mirrored.clone()));
+        }
+        if is_served {
+            hub.folded_lsn.store(reader.passed_lsn(), Ordering::Relaxed);
         }
         if is_served && hub.mirror().is_closed && hub.is_copier() {
             let end_lsn = hub.log.end(true).await?.next_lsn;

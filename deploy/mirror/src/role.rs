@@ -70,6 +70,11 @@ impl MirrorRole {
         self.hub.judged_index.load(Ordering::Relaxed)
     }
 
+    /// Returns how far it has folded the log of its own cluster; 0 while it serves no state.
+    pub fn folded_lsn(&self) -> u64 {
+        self.hub.folded_lsn.load(Ordering::Relaxed)
+    }
+
     /// Returns whether another materializer should copy (MIRROR-M8).
     pub fn has_stepped_down(&self) -> bool {
         self.hub.has_stepped_down.load(Ordering::Relaxed)

@@ -69,15 +69,9 @@ fn versions(processes: &[ProcessAnswer], own: &str) -> Finding {
 }
 
 fn lags(seen: &Seen) -> Vec<Finding> {
-    let last = seen.last_lsn();
     let materializers = seen.status.materializers.iter().map(|(member, reply)| {
-        let applied = reply
-            .as_ref()
-            .map_or(member.applied_lsn, |reply| reply.applied_lsn);
-        (
-            format!("materializer/{}", member.node_id),
-            last.saturating_sub(applied),
-        )
+        let lag = seen.lag(member, reply.as_ref().ok());
+        (format!("materializer/{}", member.node_id), lag)
     });
     let units = seen.status.units.iter().filter_map(|(unit, reply)| {
         let reply = reply.as_ref().ok()?;

@@ -56,6 +56,23 @@ impl Seen {
         self.status.sequencer.next_lsn.saturating_sub(1)
     }
 
+    /// Returns how many records a materializer has not applied. The materializers of a mirror answer with LSNs of the
+    /// source, so they are compared with each other.
+    pub(crate) fn lag(
+        &self,
+        member: &v1::Member,
+        answer: Option<&v1::MaterializerStatusAnswer>,
+    ) -> u64 {
+        let newest = match answer.and_then(|it| it.mirror.as_ref()) {
+            Some(_) => super::mirror::reports(&self.status).map(|it| it.lsn).max(),
+            None => None,
+        };
+        let applied_lsn = answer.map_or(member.applied_lsn, |it| it.applied_lsn);
+        newest
+            .unwrap_or(self.last_lsn())
+            .saturating_sub(applied_lsn)
+    }
+
     pub(crate) fn is_led(&self) -> bool {
         self.status.sequencer.is_of_leader()
     }

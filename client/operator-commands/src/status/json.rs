@@ -161,7 +161,7 @@ fn materializer_json(
         json!({
             "shard": answer.shard, "role": answer.role, "term": answer.term,
             "applied_lsn": answer.applied_lsn, "durable_lsn": answer.durable_lsn,
-            "lag_records": seen.last_lsn().saturating_sub(answer.applied_lsn),
+            "lag_records": seen.lag(member, Some(answer)),
             "digest": format!("{:016x}", answer.digest), "sessions": answer.sessions,
             "entries": answer.entries, "halted": answer.halted,
             "awaits_log": answer.awaits_log, "full": answer.full, "doubt": answer.doubt,

@@ -149,7 +149,7 @@ fn materializer(
         state,
         live: seen.is_led().then_some(!member.gone),
         end: Some(applied),
-        lag: Some(seen.last_lsn().saturating_sub(applied)),
+        lag: Some(seen.lag(member, answer)),
         address: member.address.clone(),
         ..Row::default()
     }

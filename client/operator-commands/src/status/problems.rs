@@ -511,17 +511,16 @@ fn successor(seen: &Seen) -> String {
     };
     let replaced = Vec::from_iter(all().filter(|(_, answer)| is_replaced(answer)).map(removal));
     let away = Vec::from_iter(all().filter(|(member, _)| member.gone).map(removal));
-    let spares = super::spares::all(seen).len();
     if all().any(|(it, answer)| answer.is_err() && irreplaceable(seen, it.node_id).is_some()) {
         "start the materializers and log units that are away or were replaced, with their old directories".into()
+    } else if super::spares::run_alone(seen) && away.len() > replaced.len() {
+        let removals = away.join(" && ");
+        format!("start those that are away; if all are lost, let a spare take over: {removals}")
     } else if !replaced.is_empty() {
         let removals = replaced.join(" && ");
         format!(
             "remove the materializers that were replaced, so that another one takes over: {removals}"
         )
-    } else if spares > 0 && !away.is_empty() && spares + away.len() == all().len() {
-        let removals = away.join(" && ");
-        format!("start those that are away; if they are lost, let a spare take over: {removals}")
     } else {
         "wait some seconds until another one takes over; if none does, start those that are away"
             .into()

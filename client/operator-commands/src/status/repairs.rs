@@ -42,7 +42,7 @@ pub(super) fn repairs(seen: &Seen) -> Vec<String> {
             answer.shard_role() == Some(ShardRole::CatchingUp)
         };
         if let Some(answer) = answer.as_ref().ok().filter(folds) {
-            let left = seen.last_lsn().saturating_sub(answer.applied_lsn);
+            let left = seen.lag(member, Some(answer));
             let left = figures::count(left, "record", "records");
             let id = member.node_id;
             lines.push(format!(

@@ -4,15 +4,28 @@ use super::gather::is_replaced;
 use dfs_wire::roles::ShardRole;
 use dfs_wire::v1;
 
+fn is_outside_set(member: &v1::Member, answer: &v1::MaterializerStatusAnswer) -> bool {
+    member.replica_of.is_empty() && answer.shard_role() == Some(ShardRole::Replica)
+}
+
+/// Returns whether materializers run, and none is a replica. Then one takes over only when all replicas are removed.
+pub(super) fn run_alone(seen: &Seen) -> bool {
+    let all = seen.status.materializers.iter();
+    let mut running = all.filter(|(member, _)| !member.gone).peekable();
+    running.peek().is_some()
+        && running
+            .all(|(member, answer)| answer.as_ref().is_ok_and(|it| is_outside_set(member, it)))
+}
+
 /// A materializer that is about to join is no spare, so there must be more of them than the setting allows.
 pub(crate) fn all(seen: &Seen) -> Vec<u64> {
     let materializers = &seen.status.materializers;
     let is_full = |it: &v1::Settings| (1..materializers.len()).contains(&(it.replicas as usize));
     let spares = materializers.iter().filter(|(member, answer)| {
-        let sees_full_set = |it: &v1::MaterializerStatusAnswer| {
-            it.shard_role() == Some(ShardRole::Replica) && it.settings.as_ref().is_some_and(is_full)
+        let is_spare = |it: &v1::MaterializerStatusAnswer| {
+            is_outside_set(member, it) && it.settings.as_ref().is_some_and(is_full)
         };
-        !member.gone && member.replica_of.is_empty() && answer.as_ref().is_ok_and(sees_full_set)
+        !member.gone && answer.as_ref().is_ok_and(is_spare)
     });
     spares.map(|(member, _)| member.node_id).collect()
 }

@@ -74,6 +74,31 @@ fn a_spare_is_named_and_nobody_is_told_to_wait_for_it() {
 }
 
 #[test]
+fn a_new_materializer_needs_the_removal_of_all_lost_replicas() {
+    let mut seen = with_writable_log();
+    let mut new = seen.status.materializers.remove(0);
+    let lost = |node_id, code| {
+        let member = v1::Member {
+            node_id,
+            gone: true,
+            ..new.0.clone()
+        };
+        (member, Err(Refusal::new(code, "a node", "it is down")))
+    };
+    seen.status.materializers = vec![lost(3, Code::Absent), lost(4, Code::Unavailable)];
+    (new.0.node_id, new.1.as_mut().unwrap().role) = (5, "replica".into());
+    seen.status.materializers.push(new);
+    let advises = |seen: &_, end| problems(seen).iter().any(|it| it.act.ends_with(end));
+    let both = "take over: dfsctl node remove materializer/3 && dfsctl node remove materializer/4";
+    assert!(advises(&seen, both));
+    seen.status.materializers.retain(|(it, _)| it.node_id != 3);
+    assert!(advises(
+        &seen,
+        "take over: dfsctl node remove materializer/4"
+    ));
+}
+
+#[test]
 fn a_successor_that_waits_for_the_log_does_not_replace_the_last_tree() {
     for code in [Code::Absent, Code::Unavailable] {
         let mut seen = with_writable_log();

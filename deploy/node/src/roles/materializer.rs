@@ -213,6 +213,7 @@ impl Materializers {
             return Progress {
                 stepped_down: Vec::from_iter((!is_ready).then_some(SERVED)),
                 ready_for: Vec::from_iter(is_ready.then_some(SERVED)),
+                applied_lsn: mirror.folded_lsn(),
                 last_copies_index: mirror.judged_index(),
                 // LOG-D7: a mirror has no settings of its own.
                 repair_after_s: Some(of(v1::Setting::RepairAfterSeconds).default),

@@ -16,10 +16,19 @@ use std::time::Duration;
 /// The interval between two requests for the progress.
 const ASK_EVERY: Duration = Duration::from_millis(500);
 
+fn unit(text: &str) -> Result<u64, String> {
+    match text.starts_with("materializer/") {
+        true => Err(format!(
+            "a materializer needs no drain; start its successor, and then run: dfsctl node remove {text}"
+        )),
+        false => named::unit(text),
+    }
+}
+
 #[derive(clap::Args, Debug)]
 pub struct Args {
     /// The log unit: unit/3
-    #[arg(value_name = "NAME", value_parser = named::unit)]
+    #[arg(value_name = "NAME", value_parser = unit)]
     unit: u64,
     /// End the drain: the unit gets new data again
     #[arg(long)]

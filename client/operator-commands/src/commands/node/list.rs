@@ -93,8 +93,14 @@ fn only(status: &v1::GroupStatus, name: &Named, names: &[Named]) -> Outcome<Row>
             found.push(row);
             let listed =
                 |show: fn(&Row) -> String| Vec::from_iter(found.iter().map(show)).join(", ");
-            let why = match names.len() {
-                1 => format!("this process runs {}", listed(|row| row.name.to_string())),
+            let replaced = found.iter().find(|row| row.has_successor(status));
+            let why = match (names.len(), replaced) {
+                (1, Some(old)) => format!(
+                    "another process has replaced {}, so it names {}",
+                    old.name,
+                    listed(|row| row.name.to_string())
+                ),
+                (1, None) => format!("this process runs {}", listed(|row| row.name.to_string())),
                 _ => format!(
                     "its host name fits {}",
                     listed(|row| format!("{} at {}", row.name, row.address))

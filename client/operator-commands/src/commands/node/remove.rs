@@ -312,7 +312,7 @@ fn last_slices(seen: &Seen, name: &Named, id: u64) -> Vec<String> {
         };
         let command = slices.of.command();
         Some(format!(
-            "no running materializer but {name} stores {alone}; without it, {effect}; keep its directory until this ends: {command} --wait"
+            "no other running materializer stores {alone}; without {name}, {effect}; keep its directory until this ends: {command} --wait"
         ))
     };
     // The only replica of a cluster decides alone.

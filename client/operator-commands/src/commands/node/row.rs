@@ -91,6 +91,15 @@ pub(super) fn columns(wide: bool) -> Vec<Column> {
 }
 
 impl Row {
+    /// Returns whether it is a materializer whose address another process has by now.
+    pub(super) fn has_successor(&self, status: &v1::GroupStatus) -> bool {
+        let (Named::Materializer(id), Some(all)) = (&self.name, &status.members) else {
+            return false;
+        };
+        let own = all.members.iter().find(|it| it.node_id == *id);
+        own.is_some_and(|own| all.successor(own).is_some())
+    }
+
     fn only_copy(&self) -> String {
         if let Some(loss) = &self.loss {
             return only_copy(loss);

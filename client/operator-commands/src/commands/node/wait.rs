@@ -179,6 +179,10 @@ impl Waiting {
     /// Returns the members that must meet the condition. A process may also have others, which cannot meet it or have left.
     fn members(&self, status: &v1::GroupStatus) -> Vec<Row> {
         let mut members = all_named(status, &self.name);
+        // An address means the process that has it now.
+        if matches!(self.name, Named::Address(_)) && self.what != What::Removed {
+            members.retain(|row| !row.has_successor(status));
+        }
         let counts = |row: &Row| self.what.applies_to(&row.name) && !row.state.is_outside();
         match self.what {
             What::Gone | What::Removed => {}
@@ -306,6 +310,30 @@ mod tests {
         ];
         let holds = states.map(|what| waiting("host:1", what).hears(status.clone()));
         assert_eq!(holds, [false, false, false, true, true]);
+    }
+
+    #[test]
+    fn an_address_means_the_process_that_has_replaced_another_one() {
+        let member = |node_id, gone| v1::Member {
+            node_id,
+            gone,
+            roles: vec!["materializer".into()],
+            address: "host:1".into(),
+            applied_lsn: node_id,
+            ..v1::Member::default()
+        };
+        let members = v1::Members {
+            members: vec![member(4, true), member(7, false)],
+            ..v1::Members::default()
+        };
+        let status = v1::GroupStatus {
+            role: "leader".into(),
+            next_lsn: 8,
+            members: Some(members),
+            ..v1::GroupStatus::default()
+        };
+        let is_caught_up = |name| waiting(name, What::CaughtUp).hears(status.clone());
+        assert!(is_caught_up("host:1") && !is_caught_up("materializer/4"));
     }
 
     #[test]
