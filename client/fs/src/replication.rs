@@ -1,4 +1,4 @@
-//! Replicates a directory to a directory of another cluster, in one direction or in both (FS-F9 to FS-F19).
+//! Replicates a directory to a directory of another cluster, in one direction or in both (FS-F9 to FS-F20).
 //!
 //! The stream reads the feeds of both clusters, and handles the earliest waiting change first. So every change that waits in
 //! the receiving cluster is a later one, which its sender did not know. `deploy/docs/streams.md` has the rule for these.
@@ -7,6 +7,7 @@
 //! - `backlog.rs`: the changes that wait; `spool.rs`: keeps most of them on a disk
 //! - `nodes.rs`: the rows that say which inodes are the same entry, and where they are
 //! - `names.rs`, `obstacles.rs`, `contents.rs`: decide the next write for a change; `ahead.rs`: reads for them
+//! - `objects.rs`: adds what S3 knows about an entry to such a write
 //! - `rights.rs`: keeps a conflict from opening an entry; `own_entries.rs`: does so for those that only one cluster has
 //! - `write.rs`: makes it one record with the cursors (FOLD-V2); `run.rs`: sends several writes together
 //! - `transfer.rs`: brings the bytes of a file to the other cluster; `saving.rs`: continues that after an interruption
@@ -24,6 +25,7 @@ mod end;
 mod explain;
 mod names;
 mod nodes;
+mod objects;
 mod obstacles;
 mod overlap;
 mod own_entries;
@@ -165,6 +167,8 @@ struct Attempt {
     /// The other cluster does not accept the change as it was made, or its bytes cannot be read. A later change may have
     /// removed the cause.
     sends_present: bool,
+    /// The winner of a join was sent the object of the loser.
+    has_given_object: bool,
 }
 
 /// An open stream. After a refusal, or after a call was dropped, continue only with [`Stream::reopen`].
@@ -534,7 +538,7 @@ impl Stream {
     /// Writes records until one of them completes the change.
     async fn deliver(&mut self, side: Side, change: &Change) -> Result<(), Refusal> {
         for _ in 0..WRITES_MAX {
-            let (write, attempt) = Box::pin(self.decide(side, change, &[])).await?;
+            let (write, attempt) = Box::pin(self.decide(side, change, None)).await?;
             self.attempt = attempt;
             let (changed, completes) = (write.side, write.completes);
             let directories = write.directories();

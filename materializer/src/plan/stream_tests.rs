@@ -2,6 +2,7 @@
 use super::Unplanned;
 use super::pins_tests::{create, unpin};
 use crate::alone::{Alone, inline, make, op, put};
+use crate::read;
 use crate::state::{self, ROOT_INODE, stream_rows};
 use dfs_wire::format::{MIRRORS, PINS, STREAMS};
 use dfs_wire::replication::MADE;
@@ -174,6 +175,41 @@ fn a_step_sets_only_attributes_of_users() {
         Err(Code::Invalid)
     );
     assert!(apply(&mut alone, make("d"), with("user.a")).is_ok());
+}
+
+#[test]
+fn a_step_sets_an_object_and_never_a_lock() {
+    let (mut alone, version) = with_stream();
+    let info = v1::ObjectInfo {
+        etag: "1".to_owned(),
+        ..v1::ObjectInfo::default()
+    };
+    let lock = Some(v1::ObjectLock {
+        has_legal_hold: true,
+        ..v1::ObjectLock::default()
+    });
+    let with_lock = v1::StreamStep {
+        object: Some(v1::StreamObject {
+            place: place("f"),
+            info: Some(v1::ObjectInfo {
+                lock,
+                ..info.clone()
+            }),
+        }),
+        ..step(version)
+    };
+    alone.act(put("f", inline(b"0"))).unwrap();
+    let other = apply(&mut alone, make("d"), with_lock.clone());
+    assert_eq!(other, Err(Code::Invalid));
+    apply(&mut alone, put("f", inline(b"1")), with_lock).unwrap();
+    let request = v1::StatRequest {
+        path: crate::alone::path("f"),
+        with_xattrs: true,
+        with_object: true,
+        ..v1::StatRequest::default()
+    };
+    let entry = read::answer_stat(read::At::head(alone.snapshot()), &request).unwrap();
+    assert_eq!(state::totals::info_in(&entry.xattrs), Some(info));
 }
 
 #[test]

@@ -38,7 +38,9 @@ pub(crate) fn stat_located(
     if wanted == Wanted::All {
         check_whole(&row.value, Operation { verb: "read", path }, at)?;
     }
+    let object = (request.with_xattrs && request.with_object).then(|| object_xattr(&row.value));
     let mut entry = of_row(at, located, row, wanted, request.with_xattrs)?;
+    entry.xattrs.extend(object);
     forgotten::check(at, path, &entry)?;
     if !accepts_patches(request) {
         check_without_patches(at, &entry)?;
@@ -57,6 +59,15 @@ pub(crate) fn stat_located(
             (!directories.is_empty()).then(|| Box::new(v1::RuledDirectories { directories }));
     }
     Ok(entry)
+}
+
+/// The attribute is never missing, so that a stream can tell this answer from that of an older build.
+fn object_xattr(entry: &EntryValue) -> v1::Xattr {
+    let stored = entry.xattrs.iter().find(|it| it.name == objects::INFO);
+    v1::Xattr {
+        name: objects::INFO.into(),
+        value: stored.map(|it| it.value.clone()).unwrap_or_default(),
+    }
 }
 
 /// Adds how files below a directory are stored, compressed and kept. Each policy comes from the directory, or from the next one

@@ -6,6 +6,7 @@
 mod conflicts;
 mod distance;
 mod large;
+mod objects;
 mod own_entries;
 
 use dfs_fs::v1::{self, FeedAction, PinId};
@@ -62,6 +63,14 @@ impl Site {
             "ln" => Box::pin(fs.link(at, &to())).await,
             "swap" => Box::pin(fs.exchange(at, &to())).await,
             "symlink" => Box::pin(fs.symlink(at, "nowhere", false)).await,
+            "truncate" => Box::pin(fs.truncate(at, word.parse().unwrap())).await,
+            "touch" => {
+                let change = AttrChange {
+                    mtime_ns: word.parse().ok(),
+                    ..AttrChange::default()
+                };
+                Box::pin(fs.set_attr(at, change)).await
+            }
             "policy" => Box::pin(fs.set_history(at, Some(true))).await,
             "mode" => {
                 let mode = u32::from_str_radix(word, 8).unwrap();
@@ -314,11 +323,15 @@ async fn converge(clients: &[Fs], is_two_way: bool) {
     }
 }
 
-#[test]
-fn random_changes_of_both_ends_converge() {
+fn seeds() -> std::ops::Range<u64> {
     let asked = |name| dfs_env::given::text_variable(name).map(|it| it.parse::<u64>().unwrap());
     let first = asked("STREAM_SEED").unwrap_or(0);
-    for seed in first..first + asked("STREAM_SEEDS").unwrap_or(SEEDS) {
+    first..first + asked("STREAM_SEEDS").unwrap_or(SEEDS)
+}
+
+#[test]
+fn random_changes_of_both_ends_converge() {
+    for seed in seeds() {
         println!("seed {seed}");
         quiet_with(seed, |processes, clients| async move {
             processes.until_newest_format().await;
@@ -482,6 +495,45 @@ fn files_that_have_the_same_names_at_the_beginning_become_one() {
             );
             assert_eq!(sites[0].tree().await, before);
         }
+    });
+}
+
+#[test]
+fn files_without_a_checksum_are_compared_at_the_beginning() {
+    quiet_with(6, |processes, clients| async move {
+        processes.until_newest_format().await;
+        for (byte, conflicts) in [("a", 0), ("b", 1)] {
+            let sites = sites(&clients, &format!("unsummed-{byte}")).await;
+            for (site, byte) in sites.iter().zip(["a", byte]) {
+                let bytes = byte.repeat(300_000);
+                site.run_all(&format!("put f {bytes}, truncate f 299999, touch f 1"))
+                    .await;
+                let entry = Box::pin(site.fs.stat(&site.at("f"), When::Head)).await;
+                assert_eq!(entry.unwrap().crc32c, 0);
+            }
+            let mut stream = create(&sites, true).await;
+            assert_eq!(drain(&mut stream, &sites).await, conflicts);
+        }
+    });
+}
+
+#[test]
+fn few_of_many_links_that_were_removed_again_are_sent() {
+    quiet_with(6, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "links").await;
+        let (mut stream, [source, target]) = (create(&sites, false).await, &sites);
+        source.run_all("put f 1").await;
+        for command in ["ln f", "rm"] {
+            for name in 0..20 {
+                source.run_all(&format!("{command} {name}")).await;
+            }
+        }
+        source.run_all("ln f stays").await;
+        drain(&mut stream, &sites).await;
+        let events = target.events().await;
+        let links = events.iter().filter(|it| it.action() == FeedAction::Link);
+        assert_eq!(links.count(), 8);
     });
 }
 

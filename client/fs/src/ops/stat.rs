@@ -36,6 +36,7 @@ struct Wanted {
     /// A part of the content.
     part: Option<v1::ContentPart>,
     xattrs: bool,
+    object: bool,
     /// The policy for files below a directory.
     policy: bool,
     /// The directories with quotas or object lock.
@@ -86,6 +87,20 @@ impl Fs {
     pub async fn stat_with_xattrs(&self, at: &Address, when: When) -> Result<Seen<Entry>, Refusal> {
         let wanted = Wanted {
             xattrs: true,
+            ..Wanted::default()
+        };
+        Ok(self.stat_with(at, when, wanted).await?.map(entry))
+    }
+
+    /// Does the same, and adds the attribute that has what S3 knows about the entry.
+    pub(crate) async fn stat_with_object(
+        &self,
+        at: &Address,
+        when: When,
+    ) -> Result<Seen<Entry>, Refusal> {
+        let wanted = Wanted {
+            xattrs: true,
+            object: true,
             ..Wanted::default()
         };
         Ok(self.stat_with(at, when, wanted).await?.map(entry))
@@ -252,6 +267,7 @@ impl Fs {
         Wanted {
             part,
             xattrs,
+            object,
             policy,
             rules,
         }: Wanted,
@@ -262,6 +278,7 @@ impl Fs {
             view: self.view(when),
             with_content: part.is_some(),
             with_xattrs: xattrs,
+            with_object: object,
             with_policy: policy,
             with_rules: rules,
             part,

@@ -22,25 +22,30 @@ pub(super) struct Parts {
     pub(super) names: bool,
     pub(super) bytes: bool,
     pub(super) time: bool,
-    /// The mode, the owner, the ACLs and the extended attributes.
+    /// The mode, the owner and the ACLs.
     pub(super) access: bool,
+    /// All attributes `user.*`.
+    pub(super) xattrs: bool,
 }
 
-impl Parts {
-    pub(super) const NAMES: Parts = Parts::of([true, false, false, false]);
-    pub(super) const ALL: Parts = Parts::of([true; 4]);
+const PARTS: usize = 5;
 
-    const fn of(each: [bool; 4]) -> Parts {
+impl Parts {
+    pub(super) const NAMES: Parts = Parts::of([true, false, false, false, false]);
+    pub(super) const ALL: Parts = Parts::of([true; PARTS]);
+
+    const fn of(each: [bool; PARTS]) -> Parts {
         Parts {
             names: each[0],
             bytes: each[1],
             time: each[2],
             access: each[3],
+            xattrs: each[4],
         }
     }
 
-    fn each(self) -> [bool; 4] {
-        [self.names, self.bytes, self.time, self.access]
+    fn each(self) -> [bool; PARTS] {
+        [self.names, self.bytes, self.time, self.access, self.xattrs]
     }
 }
 
@@ -81,6 +86,8 @@ pub(super) struct Change {
     pub(super) successor: u64,
     /// Unless it is empty, only these bytes were written.
     pub(super) written: Vec<Range<u64>>,
+    /// S3 has changed the object. That is no part, because it conflicts with none of them.
+    pub(super) sets_object: bool,
 }
 
 /// Reads pairs of a begin and an end, and leaves out the empty ones.
@@ -98,8 +105,8 @@ impl Change {
         self.after.lsn
     }
 
-    /// Returns true if it has set only attributes that stay in their cluster. Cursors count it all the same.
-    pub(super) fn is_local(&self) -> bool {
+    /// Returns true if it has set only the object, or attributes that stay in their cluster. Cursors count it all the same.
+    pub(super) fn has_no_parts(&self) -> bool {
         self.parts == Parts::default()
     }
 
@@ -143,6 +150,8 @@ struct Record {
     successor: u64,
     #[prost(message, optional, tag = "13")]
     last: Option<Last>,
+    #[prost(bool, tag = "14")]
+    sets_object: bool,
 }
 
 impl Record {
@@ -162,6 +171,7 @@ impl Record {
             successor: change.successor,
             written_bounds: written.flat_map(|it| [it.start, it.end]).collect(),
             last: Some(last),
+            sets_object: change.sets_object,
         }
     }
 
@@ -183,13 +193,14 @@ impl Record {
                 .unwrap_or_default(),
             via: self.via,
             inode: self.inode,
-            parts: Parts::of(<[bool; 4]>::try_from(self.parts).unwrap_or_default()),
+            parts: Parts::of(<[bool; PARTS]>::try_from(self.parts).unwrap_or_default()),
             from: self.from,
             to: self.to,
             is_link: self.is_link,
             replaced: self.replaced,
             successor: self.successor,
             written: ranges_of(&self.written_bounds),
+            sets_object: self.sets_object,
         }
     }
 }
@@ -251,11 +262,19 @@ pub(super) struct Last {
     /// The first one that was waiting when the record was written.
     #[prost(message, optional, tag = "12")]
     departure: Option<Departure>,
+    #[prost(uint64, tag = "13")]
+    sent_object: u64,
 }
 
 impl Last {
     fn note(&mut self, change: &Change) {
-        if change.is_local() {
+        if change.sets_object {
+            match change.route {
+                Route::Sent => self.sent_object = change.at,
+                Route::Own | Route::Kept => self.unsent = change.at,
+            }
+        }
+        if change.has_no_parts() {
             return;
         }
         let at = change.at;
@@ -285,7 +304,7 @@ impl Last {
                 self.sent_access_us = change.order_us;
             }
             let note = |offsets: &mut Vec<u64>| {
-                offsets.resize(4, 0);
+                offsets.resize(PARTS, 0);
                 for (part, is_changed) in offsets.iter_mut().zip(change.parts.each()) {
                     *part = if is_changed { at } else { *part };
                 }
@@ -319,6 +338,7 @@ impl Last {
             bytes_us: parts.bytes.then_some(self.sent_bytes_us),
             access_us: parts.access.then_some(self.sent_access_us),
             has_unsent: self.unsent >= at,
+            sets_object: self.sent_object >= at,
             sent_bytes_lsn: if parts.bytes { self.sent_bytes_lsn } else { 0 },
             kept_bytes_lsn: self.kept_bytes_lsn,
         }
@@ -339,6 +359,8 @@ pub(super) struct Waiting {
     pub(super) access_us: Option<u64>,
     /// Some of the changes will not be sent.
     pub(super) has_unsent: bool,
+    /// A change of the object will be sent.
+    pub(super) sets_object: bool,
     /// The last writes of bytes that will be sent, and that will be kept; 0: there is none.
     pub(super) sent_bytes_lsn: u64,
     pub(super) kept_bytes_lsn: u64,

@@ -354,11 +354,13 @@ fn in_place(
     details: &v1::ChangeDetails,
     to: Option<StreamPlace>,
 ) -> Option<Change> {
+    let is_sent = details.sets_access && !details.is_access_local;
     let parts = Parts {
         names: false,
         bytes: event.action() == FeedAction::Write,
         time: details.sets_time && event.kind() != v1::Kind::Directory,
-        access: details.sets_access && !details.is_access_local,
+        access: is_sent && !details.keeps_permissions,
+        xattrs: is_sent && !details.keeps_xattrs,
     };
     let written = match &details.written_bounds[..] {
         [] => ranges_of(&[details.written_from, details.written_until]),
@@ -369,6 +371,7 @@ fn in_place(
         parts,
         to,
         written,
+        sets_object: details.sets_object,
         ..Change::default()
     })
 }

@@ -32,7 +32,9 @@ impl Stream {
         let (cluster, lsn) = (side.word(), change.lsn());
         // The directory of a removed entry may have gone with the same record.
         let named_lsn = lsn - u64::from(change.to.is_none());
-        let place = change.to.or(change.from).unwrap_or_default();
+        // A write through a link outside the directory has no name.
+        let known = || self.rows.remembered(side, change.inode)?.places.pop();
+        let place = (change.to.or(change.from).or_else(known)).unwrap_or_default();
         let path = Box::pin(self.shown_path(side, &place, named_lsn)).await;
         let mut conflict = format!("the change of {path} at lsn {lsn} of the {cluster}");
         if let Some(loser) = self.attempt.loser.take() {

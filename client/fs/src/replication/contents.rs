@@ -1,4 +1,4 @@
-//! Sends the bytes, the time and the permissions of an entry.
+//! Sends the bytes, the time, the permissions and the extended attributes of an entry.
 
 use std::ops::Range;
 
@@ -14,6 +14,7 @@ use super::conflicts::Loser;
 use super::end::{Lookup, address};
 use super::names::{Decision, Placing};
 use super::nodes::{Node, empty_row};
+use super::objects::object_of;
 use super::rights::{clearing, closing, lends_more, reopens};
 use super::transfer::bytes_in;
 use super::write::{Action, Write};
@@ -26,12 +27,17 @@ const WHOLE_BYTES_MAX: u64 = 256 << 10;
 /// Separate ranges are sent from memory. If they are longer, they are sent as one, with the bytes between them.
 const SEPARATE_BYTES_MAX: u64 = 64 << 20;
 
+/// Larger files are not compared, because a comparison begins again after each outage.
+const COMPARED_BYTES_MAX: u64 = 1 << 30;
+
 /// An entry at one LSN, with the extended attributes of users.
 pub(super) struct Version {
     pub(super) side: Side,
     pub(super) at: Address,
     pub(super) lsn: u64,
     pub(super) entry: Entry,
+    /// Sent with the bytes. `None` if S3 knows nothing about the entry.
+    object: Option<Box<v1::ObjectInfo>>,
 }
 
 impl Version {
@@ -45,10 +51,13 @@ impl Version {
         }
     }
 
+    fn object(&self) -> Option<v1::ObjectInfo> {
+        self.object.as_deref().cloned()
+    }
+
     fn has_access_of(&self, other: &Version) -> bool {
-        let place = StreamPlace::default();
-        let of = |it: &Version| (it.entry.uid, it.entry.gid, it.access(&place));
-        of(self) == of(other)
+        let (one, other) = (&self.entry, &other.entry);
+        one.has_users_of(other) && (one.mode, &one.default_acl) == (other.mode, &other.default_acl)
     }
 
     fn attr(&self) -> v1::Attr {
@@ -72,6 +81,7 @@ impl Decision<'_> {
         let Some(mut entry) = self.end(side).entry(Lookup::of(place, lsn)).await? else {
             return Ok(None);
         };
+        let object = object_of(&entry).filter(|it| *it != v1::ObjectInfo::default());
         entry
             .xattrs
             .retain(|xattr| xattr.name.starts_with(USER_XATTRS));
@@ -80,6 +90,7 @@ impl Decision<'_> {
             at,
             lsn,
             entry,
+            object: object.map(Box::new),
         }))
     }
 
@@ -128,6 +139,7 @@ impl Decision<'_> {
         };
         Write {
             access: Some(version.access(&to)),
+            object: version.object(),
             action: Action::Make {
                 attr: version.attr(),
                 version: Box::new(version),
@@ -160,7 +172,7 @@ impl Decision<'_> {
     pub(super) async fn contents(
         &mut self,
         own: &Node,
-        partner: Node,
+        partner: &Node,
         change: &Change,
     ) -> Result<Option<Write>, Refusal> {
         let theirs = partner.waiting;
@@ -169,13 +181,14 @@ impl Decision<'_> {
             bytes: change.parts.bytes && own.row.bytes_lsn < change.lsn(),
             ..change.parts
         };
-        let later = Box::pin(self.changed_later(own, &partner, change)).await?;
+        let later = Box::pin(self.changed_later(own, partner, change)).await?;
         let has_new_bytes = theirs.sent_bytes_lsn > partner.row.bytes_lsn;
         let mut parts = Parts {
             names: false,
             bytes: asked.bytes && !(later.bytes && has_new_bytes),
             time: asked.time && !later.time,
             access: asked.access && !later.access,
+            xattrs: asked.xattrs && !later.xattrs,
         };
         if parts != asked {
             self.note_loser(own, change.to.as_ref(), change.lsn());
@@ -186,7 +199,7 @@ impl Decision<'_> {
         let Some(version) = self.version(own, change.to.as_ref(), change.lsn()).await? else {
             return Ok(None);
         };
-        parts.access &= !reopens(own, change, &version.entry, &partner);
+        parts.access &= !reopens(own, change, &version.entry, partner);
         // A range is enough only if the partner has exactly the bytes that the file had before the change.
         let was_equal = own.row.bytes_lsn > 0
             && partner.row.bytes_lsn > theirs.kept_bytes_lsn
@@ -203,7 +216,7 @@ impl Decision<'_> {
                 parts.time |= parts.bytes;
                 None
             }
-            None if parts.bytes && later.access => clearing(&partner, &version.entry),
+            None if parts.bytes && later.access => clearing(partner, &version.entry),
             _ => None,
         };
         if cleared.is_some() {
@@ -220,7 +233,7 @@ impl Decision<'_> {
         } else if asked.bytes {
             rows[0].bytes_lsn = 0;
         }
-        let write = Box::pin(self.fill(&partner, version, parts, written)).await?;
+        let write = Box::pin(self.fill(partner, version, parts, written)).await?;
         Ok(write.map(|write| Write {
             rows: rows.into(),
             ..write
@@ -249,18 +262,45 @@ impl Decision<'_> {
             return Ok(is_unwritten);
         }
         // If each page of a file ends with its own checksum, all versions of one size have the same one.
-        let compared = async {
-            let read = |it: &Version| {
-                let (fs, at, when) = (&self.end(it.side).fs, it.at.clone(), When::Lsn(it.lsn));
-                async move { fs.read_with_holes(&at, when, 0..first.size).await }
-            };
-            are_equal(read(one).await?, read(other).await?).await
+        let compared = Box::pin(self.compare_bytes(one, other)).await?;
+        Ok(compared.unwrap_or(true)) // the earlier bytes may no longer be kept
+    }
+
+    /// Reads two versions of the same size, and returns whether they are equal. `None`: one of them cannot be read.
+    async fn compare_bytes(&self, one: &Version, other: &Version) -> Result<Option<bool>, Refusal> {
+        let read = |it: &Version| {
+            let (fs, at, when) = (&self.end(it.side).fs, it.at.clone(), When::Lsn(it.lsn));
+            async move { fs.read_with_holes(&at, when, 0..one.entry.size).await }
         };
+        let compared = async { are_equal(read(one).await?, read(other).await?).await };
         match compared.await {
-            // The earlier bytes may no longer be kept.
-            Err(refusal) if refusal.is_final() => Ok(true),
-            compared => compared,
+            Err(refusal) if refusal.is_final() => Ok(None),
+            compared => compared.map(Some),
         }
+    }
+
+    /// Returns whether two files have the same size, time and checksum. If a checksum is not known, their bytes decide.
+    pub(super) async fn are_copies(&mut self, one: &Node, other: &Node) -> Result<bool, Refusal> {
+        let (Some(first), Some(second)) = (&one.entry, &other.entry) else {
+            return Ok(false);
+        };
+        if first.is_copy_of(second) {
+            return Ok(true);
+        }
+        let may_be_copy = first.is_file()
+            && first.size <= COMPARED_BYTES_MAX
+            && (first.size, first.mtime_ns) == (second.size, second.mtime_ns)
+            && (first.crc32c == 0 || second.crc32c == 0);
+        // A run may drop its decisions, so this one is made alone.
+        self.attempt.has_rival |= may_be_copy;
+        if may_be_copy
+            && !self.is_in_run
+            && let Some(one) = self.present_version(one).await?
+            && let Some(other) = self.present_version(other).await?
+        {
+            return Ok(Box::pin(self.compare_bytes(&one, &other)).await? == Some(true));
+        }
+        Ok(false)
     }
 
     /// Returns the parts that the other cluster has changed later. An entry that comes back into the directory, or gets a name
@@ -291,6 +331,7 @@ impl Decision<'_> {
                     || (later.bytes && !Box::pin(self.have_same_bytes(&theirs, old)).await?);
                 later.time &= set.time || theirs.entry.mtime_ns != old.entry.mtime_ns;
                 later.access &= set.access || !theirs.has_access_of(old);
+                later.xattrs &= set.xattrs || theirs.entry.xattrs != old.entry.xattrs;
             }
             return Ok(later);
         }
@@ -298,24 +339,26 @@ impl Decision<'_> {
     }
 
     /// Makes one entry of two that were made under the same name. The one that was written last keeps its content.
+    /// Copies need no bytes, so an equal tree is not sent again when a stream begins.
     pub(super) async fn join(
         &mut self,
         placing: Placing,
         taken: Node,
+        is_copy: bool,
     ) -> Result<Option<Write>, Refusal> {
         let Placing { own, completes, .. } = placing;
         let (winner, loser) = winner_and_loser(&own, &taken);
         if let Some(write) = closing(winner, loser) {
             return Ok(Some(write));
         }
+        if (is_copy || winner.is_directory())
+            && let Some(write) = self.object_for_winner(winner, loser)
+        {
+            return Ok(Some(write));
+        }
         let Some(version) = self.present_version(winner).await? else {
             return Ok(None);
         };
-        // So two copies of a tree are not sent again when a stream begins.
-        let is_copy = loser
-            .entry
-            .as_ref()
-            .is_some_and(|it| it.is_copy_of(&version.entry));
         let parts = Parts {
             bytes: !is_copy && version.entry.is_file(),
             ..Parts::ALL
@@ -342,7 +385,7 @@ impl Decision<'_> {
         Ok(write.map(|write| Write {
             rows,
             completes,
-            ..write
+            ..self.with_joined_object(write, winner, loser)
         }))
     }
 
@@ -359,8 +402,14 @@ impl Decision<'_> {
             return Ok(None);
         };
         let (had, mut attr) = (old.attr(), version.attr());
-        let access = (parts.access && !old.has_access_of(&version)).then(|| version.access(place));
-        if access.is_none() {
+        let sets_access = parts.access && !old.has_access_of(&version);
+        let sets_xattrs = parts.xattrs && old.entry.xattrs != version.entry.xattrs;
+        let source = |is_sent| if is_sent { &version } else { &old };
+        let mut access = (sets_access || sets_xattrs).then(|| v1::StreamAccess {
+            xattrs: source(sets_xattrs).entry.xattrs.clone(),
+            ..source(sets_access).access(place)
+        });
+        if !sets_access {
             attr = v1::Attr {
                 mtime_ns: attr.mtime_ns,
                 ..had
@@ -369,23 +418,32 @@ impl Decision<'_> {
         if !parts.time || old.entry.is_directory() {
             attr.mtime_ns = had.mtime_ns;
         }
-        let action = if parts.bytes && version.entry.is_file() {
+        let sends_bytes = parts.bytes && version.entry.is_file();
+        let object = version.object().filter(|_| sends_bytes);
+        let action = if sends_bytes {
             let ranges = ranges_to_send(written, old.entry.size, version.entry.size);
             Action::Fill {
                 attr,
                 ranges: ranges.filter(|_| access.is_none()),
                 version: Box::new(version),
             }
-        } else if access.is_some() || attr != had {
+        } else if sets_access || attr != had {
             Action::Set {
-                access: access.is_some().then_some(attr),
+                access: sets_access.then_some(attr),
                 mtime_ns: (attr.mtime_ns != had.mtime_ns).then_some(attr.mtime_ns),
             }
+        } else if sets_xattrs {
+            access = None; // its ACLs are those that were read, and may be outdated
+            let (set, had) = (version.entry.xattrs, old.entry.xattrs.into_iter());
+            let is_removed = |name: &_| set.iter().all(|it| it.name != *name);
+            let remove = had.map(|it| it.name).filter(is_removed).collect();
+            Action::Annotate { set, remove }
         } else {
             return Ok(Some(Write::note(node.side, Vec::new())));
         };
         Ok(Some(Write {
             access,
+            object,
             completes: true,
             ..Write::at(node, place.clone(), action, node.row.clone())
         }))

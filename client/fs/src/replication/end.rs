@@ -292,10 +292,10 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    /// The entry has its extended attributes.
+    /// The entry has its extended attributes, and its object.
     pub(super) async fn entry(&self, lookup: &Lookup) -> Result<Option<Entry>, Refusal> {
         let at = Address::below(MAIN_TREE, lookup.parent, &lookup.name)?;
-        match Box::pin(self.fs.stat_with_xattrs(&at, When::Lsn(lookup.lsn))).await {
+        match Box::pin(self.fs.stat_with_object(&at, When::Lsn(lookup.lsn))).await {
             Err(refusal) if refusal.code() == Code::NotFound => Ok(None),
             found => Ok(Some(found?.value)),
         }

@@ -9,9 +9,13 @@ use dfs_wire::v1::StreamPlace;
 use super::backlog::{Change, Parts, Route};
 use super::contents::Version;
 use super::end::End;
-use super::nodes::Node;
+use super::nodes::{NAMES_MAX, Node};
+use super::objects::object_of;
 use super::write::{Action, Write};
 use super::{Attempt, Side, Stream};
+
+/// A file with this many names gets no link that would only be removed again, because each change looks up all names.
+const FEW_NAMES: usize = 8;
 
 /// An entry that is to get a name in the other cluster.
 pub(super) struct Placing {
@@ -51,23 +55,26 @@ pub(super) struct Decision<'a> {
     pub(super) change_at: u64,
     /// The clusters that the change has passed before the sender.
     pub(super) via: &'a [u64],
+    pub(super) is_in_run: bool,
     pub(super) attempt: Attempt,
 }
 
 impl Stream {
     /// Returns the write, and the attempt with what the decision has met. No earlier change of the same entry may wait.
-    /// `before` are the earlier changes of its run.
+    /// `run` has the earlier changes of its run; `None` if it is delivered alone.
     pub(super) async fn decide(
         &self,
         sender: Side,
         change: &Change,
-        before: &[Change],
+        run: Option<&[Change]>,
     ) -> Result<(Write, Attempt), Refusal> {
+        let before = run.unwrap_or_default();
         let mut decision = Decision {
             stream: self,
             sender,
             change_at: change.at,
             via: &change.via,
+            is_in_run: run.is_some(),
             attempt: self.attempt.clone(),
         };
         let write = Box::pin(decision.next_write(change, before)).await?;
@@ -83,8 +90,8 @@ impl<'a> Decision<'a> {
 
     async fn next_write(&mut self, change: &Change, before: &[Change]) -> Result<Write, Refusal> {
         let (side, is_sent) = (self.sender, change.route == Route::Sent);
-        if change.is_local() {
-            return Ok(Write::note(side.other(), Vec::new()));
+        if change.has_no_parts() {
+            return Box::pin(self.object_alone(change)).await;
         }
         if !is_sent && self.row(side, change.inode).await?.step == 0 {
             return Ok(Write::note(side, Vec::new()));
@@ -108,11 +115,28 @@ impl<'a> Decision<'a> {
         let write = match partner {
             None => Box::pin(self.bring(&own, change)).await?,
             Some(partner) => match Box::pin(self.names(&own, &partner, change)).await? {
-                None => Box::pin(self.contents(&own, partner, change)).await?,
+                None => {
+                    let write = Box::pin(self.contents(&own, &partner, change)).await?;
+                    let write = write.unwrap_or_else(|| passed(own.clone(), change, side.other()));
+                    Some(self.with_object(write, &own, &partner, change))
+                }
                 write => write,
             },
         };
         Ok(write.unwrap_or_else(|| passed(own, change, side.other())))
+    }
+
+    /// Returns the write for a change without parts, such as new tags. It does not bring a removed entry back.
+    async fn object_alone(&mut self, change: &Change) -> Result<Write, Refusal> {
+        let (side, inode) = (self.sender, change.inode);
+        let write = Write::note(side.other(), Vec::new());
+        if change.route == Route::Sent
+            && let Some(partner) = self.partner(side, inode).await?
+        {
+            let own = self.node(side, inode).await?;
+            return Ok(self.with_object(write, &own, &partner, change));
+        }
+        Ok(write)
     }
 
     /// FS-F17: returns the write that removes the partner and makes the successor. `None`: each needs a record of its own.
@@ -243,6 +267,14 @@ impl<'a> Decision<'a> {
         if !change.parts.names || (change.from.is_none() && !change.is_link) {
             return Ok(None);
         }
+        let names = &own.row.places;
+        let is_passing =
+            names.len() <= had.len() && names.iter().all(|it| Some(it) != change.to.as_ref());
+        // Above NAMES_MAX, the stream could not even send the later removals.
+        let names_max = if is_passing { FEW_NAMES } else { NAMES_MAX };
+        if change.is_link && had.len() >= names_max {
+            return Ok(None);
+        }
         if let Some(to) = &change.to
             && (self.same_place(own.side, to).await?).is_some_and(|it| had.contains(&it))
         {
@@ -298,6 +330,7 @@ impl<'a> Decision<'a> {
             let action = Action::Touch { mode: entry.mode };
             return is_sent_back.then(|| Write {
                 is_sent: true,
+                object: object_of(entry).filter(|it| it.is_implied),
                 ..Write::at(partner, from, action, partner.row.clone())
             });
         }

@@ -19,7 +19,7 @@ use crate::entry::Entry;
 /// The inodes whose rows a stream remembers. It then forgets all of them, and reads them again.
 const REMEMBERED_MAX: usize = 1 << 16;
 /// The names of one file. They are in one row, and each is looked up for every change of the file.
-const NAMES_MAX: usize = 1024;
+pub(super) const NAMES_MAX: usize = 1024;
 /// So many of them share a round trip.
 const NAMES_AT_ONCE: usize = 64;
 
@@ -226,11 +226,7 @@ impl Decision<'_> {
         };
         Box::pin(end.backlog.update(last, &mut row.places)).await?;
         if row.places.len() > NAMES_MAX {
-            let why = format!("inode {inode} has more than {NAMES_MAX} names");
-            let refusal = Refusal::new(Code::State, format!("stream/{}", end.name), why);
-            return Err(
-                refusal.advice("Replace some of its names by copies, and run the stream again")
-            );
+            return Err(Box::pin(self.too_many_names(side, &row.places[0])).await);
         }
         for places in std::mem::take(&mut row.places).chunks(NAMES_AT_ONCE) {
             let looking: Vec<_> = places.iter().map(|it| end.entry_at(it)).collect();
@@ -250,7 +246,17 @@ impl Decision<'_> {
         })
     }
 
-    /// Does the same for an entry that was found by its name. In the target of a one-way stream, it may have no row.
+    async fn too_many_names(&self, side: Side, place: &StreamPlace) -> Refusal {
+        let directory = self.stream.path_of(side, place.parent).await;
+        let directory = directory.as_deref().unwrap_or("...").trim_end_matches('/');
+        let name = String::from_utf8_lossy(&place.name);
+        let what = format!("cannot send {directory}/{name} of the {}", side.word());
+        let why = format!("it has more than {NAMES_MAX} names in the directory of the stream");
+        Refusal::new(Code::State, what, why)
+            .advice("Replace some of its names by copies, and run the stream again")
+    }
+
+    /// Returns [`Decision::node`] for an entry that was found by its name. In the target of a one-way stream, it may have no row.
     pub(super) async fn node_of(&self, side: Side, entry: Entry) -> Result<Node, Refusal> {
         let mut node = self.node(side, entry.inode).await?;
         if !node.row.places.contains(&place_of(&entry)) {

@@ -161,12 +161,15 @@ impl Decision<'_> {
             && are_alike(&placing.own, &taken)
             && self.partner(taken.side, taken.inode()).await?.is_none()
             && let Some(names) = Box::pin(self.same_names(&placing.own, &taken)).await?
-            && !(self.end(taken.side).sends() && join_writes_outside(&placing.own, &taken))
             && !Box::pin(self.join_opens(&placing.own, &taken)).await?
+            && let is_copy = Box::pin(self.are_copies(&placing.own, &taken)).await?
+            && (is_copy
+                || !self.end(taken.side).sends()
+                || !loser_has_names_outside(&placing.own, &taken))
         {
             placing.completes |= names.len() > 1;
             taken.row.places = names;
-            return Box::pin(self.join(placing, taken)).await;
+            return Box::pin(self.join(placing, taken, is_copy)).await;
         }
         let is_moved_later = self.is_moved_later(side, taken.inode()).await?;
         if placing.may_wait && (waiting.parts.names || !is_moved_later) {
@@ -320,16 +323,13 @@ impl Decision<'_> {
 }
 
 /// Returns whether other bytes would reach names outside the directory. A loser that had a partner is replaced instead.
-fn join_writes_outside(own: &Node, taken: &Node) -> bool {
-    let (winner, loser) = winner_and_loser(own, taken);
-    let (Some(new), Some(old)) = (&winner.entry, &loser.entry) else {
+fn loser_has_names_outside(own: &Node, taken: &Node) -> bool {
+    let (_, loser) = winner_and_loser(own, taken);
+    let Some(old) = &loser.entry else {
         return false;
     };
     let names = loser.row.places.len();
-    old.is_file()
-        && old.links as usize > names
-        && !old.is_copy_of(new)
-        && (loser.row.partner == 0 || names > 1)
+    old.is_file() && old.links as usize > names && (loser.row.partner == 0 || names > 1)
 }
 
 /// Returns whether two entries that were made under the same names can become one.

@@ -95,7 +95,11 @@ impl Stream {
     async fn plain_writes(&self, sender: Side, changes: &[Change]) -> Result<Vec<Write>, Refusal> {
         let mut deciding = Vec::new();
         for (index, change) in changes.iter().enumerate() {
-            deciding.push(Box::pin(self.decide(sender, change, &changes[..index])));
+            deciding.push(Box::pin(self.decide(
+                sender,
+                change,
+                Some(&changes[..index]),
+            )));
         }
         let (mut writes, mut bytes) = (Vec::new(), 0);
         let mut changed = BTreeSet::new();

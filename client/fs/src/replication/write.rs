@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use dfs_wire::replication::{MADE, ROWS_MAX};
 use dfs_wire::v1::change_pin::Change as PinChange;
 use dfs_wire::v1::{PinId, StreamPlace, StreamRow};
@@ -44,6 +45,11 @@ pub(super) enum Action {
         access: Option<v1::Attr>,
         mtime_ns: Option<i64>,
     },
+    /// Changes only extended attributes, or the object.
+    Annotate {
+        set: Vec<v1::Xattr>,
+        remove: Vec<Bytes>,
+    },
     /// Sets the mode, even if the entry has it already. So the entry has a waiting change.
     Touch {
         mode: u32,
@@ -65,6 +71,8 @@ pub(super) struct Write {
     /// The entry at the place, and the one that a rename replaces.
     pub(super) expected: Vec<v1::StreamEntry>,
     pub(super) access: Option<v1::StreamAccess>,
+    /// What S3 is to know about the entry afterwards.
+    pub(super) object: Option<v1::ObjectInfo>,
     pub(super) rows: Vec<StreamRow>,
     /// The record counts as a change of its own cluster, and is sent to the other one.
     pub(super) is_sent: bool,
@@ -95,6 +103,7 @@ impl Write {
             action: Action::Note,
             expected: Vec::new(),
             access: None,
+            object: None,
             rows,
             is_sent: false,
             completes: true,
@@ -380,7 +389,13 @@ impl Stream {
             lsn: end.kept_lsn(cursor.unwrap_or_default()),
             position: position.encode_to_vec().into(),
         };
-        let is_strict = write.replaces() || self.attempt.refusals < STRICT_ATTEMPTS;
+        // Otherwise an ETag could be given to other bytes.
+        let is_always_strict = write.replaces() || write.object.is_some();
+        let is_strict = is_always_strict || self.attempt.refusals < STRICT_ATTEMPTS;
+        let object = write.object.clone().map(|info| v1::StreamObject {
+            place: Some(write.place.clone()),
+            info: Some(info),
+        });
         let step = v1::StreamStep {
             noted: Some(noted.clone()),
             version: end.version,
@@ -388,6 +403,7 @@ impl Stream {
             expected: write.expected.clone(),
             seen_lsn: if is_strict { end.seen_lsn() } else { u64::MAX },
             access: write.access.clone(),
+            object,
             directories: write.directories(),
             top: end.top_inode,
             follows: turn.follows.clone(),
@@ -481,6 +497,7 @@ impl Stream {
                 };
                 Box::pin(fs.set_attr(at, change)).await
             }
+            Action::Annotate { set, remove } => Box::pin(fs.set_xattrs(at, set, remove)).await,
             Action::Touch { mode } => {
                 let change = AttrChange::mode(mode);
                 Box::pin(fs.set_attr(at, change)).await

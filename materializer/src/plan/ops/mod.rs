@@ -33,6 +33,7 @@ mod set_settings;
 mod set_times;
 mod set_xattr;
 mod splice;
+mod stream_object;
 mod stream_step;
 mod truncate;
 mod write_ranges;

@@ -1,5 +1,5 @@
 //! Adds the step of a replication stream to the plan of any change (FOLD-V2), and removes the rows of a stream (FOLD-V1).
-use super::{Plan, check_mode, set_xattr};
+use super::{Plan, check_mode, set_xattr, stream_object};
 use crate::control::placing;
 use crate::fold::kinds::xattrs_after;
 use crate::plan::draft::RecordDraft;
@@ -82,6 +82,9 @@ pub(super) fn add(
     check_expected(plan, step)?;
     if let Some(access) = &step.access {
         set_access(plan, access, draft)?;
+    }
+    if let Some(object) = &step.object {
+        stream_object::set(plan, object, draft)?;
     }
     // A step that changes no file comes with the advance of the pin.
     if !matches!(draft.mutations[..], [Kind::PinAdvanced(_)]) {

@@ -160,6 +160,14 @@ fn a_conflict_is_reported_with_the_address_of_the_losing_version() {
             Box::pin(losing_versions(&mut stream, source)).await,
             ["before", "after"]
         );
+
+        source.run_all("ln moved/e/f ^f, put ^f outside").await;
+        processes.sleep(Duration::from_millis(5)).await;
+        target.run_all("put moved/e/f inside").await;
+        let lost = Box::pin(losing_versions(&mut stream, source)).await;
+        assert_eq!(lost, ["outside"]);
+        let said = &stream.last_conflicts()[0];
+        assert!(said.contains("of /lost-source/moved/e/f at"), "{said}");
     });
 }
 
@@ -176,6 +184,26 @@ fn a_file_that_comes_back_does_not_undo_a_change_of_its_mode() {
         source.run_all("mv f ^f, mv ^f f").await;
         drain(&mut stream, &sites).await;
         assert_eq!(source.tree().await, closed);
+    });
+}
+
+#[test]
+fn a_mode_and_an_extended_attribute_both_hold() {
+    quiet_with(5, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "both").await;
+        let (mut stream, [source, target]) = (create(&sites, true).await, &sites);
+        source.run_all("put f 1, put g 1").await;
+        drain(&mut stream, &sites).await;
+        source.run_all("mode f 600, xattr g 1").await;
+        processes.sleep(Duration::from_millis(5)).await;
+        target.run_all("xattr f 1, mode g 600").await;
+        assert_eq!(drain(&mut stream, &sites).await, 0);
+        for at in ["f", "g"].map(|name| source.at(name)) {
+            let entry = Box::pin(source.fs.stat_with_xattrs(&at, When::Head)).await;
+            let entry = entry.unwrap();
+            assert_eq!((entry.mode, entry.xattrs.len()), (0o600, 1));
+        }
     });
 }
 

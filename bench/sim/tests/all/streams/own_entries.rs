@@ -28,7 +28,7 @@ const CASES: [[&str; 4]; 18] = [
         "mkdir d",
         "mode d 750, chown d 7, put d/own 1",
         "xattr d 1",
-        "d 750 7, 1",
+        "d 750 7, 0",
     ],
     [CLOSED, "chown d 7, put d/own 1", "chown d 8", "d 700 0, 1"],
     [CLOSED, "", "mv d/e e", "e 755 0, 0"],

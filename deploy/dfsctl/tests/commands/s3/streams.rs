@@ -1,4 +1,4 @@
-//! Replicates a prefix of a bucket. A put of an object makes a new file, and its tags stay in their cluster.
+//! Replicates a prefix of a bucket. A put of an object makes a new file.
 use super::wire::Client;
 use crate::system::System;
 
@@ -34,6 +34,13 @@ impl Pair {
         self.source.ok(["repl", "run", "s", "--until-idle"]);
     }
 
+    fn lock_new_objects_of_target(&self) {
+        let enabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+        self.at_target.ok("PUT /my-bucket?versioning=", enabled);
+        self.at_target
+            .ok("PUT /my-bucket?object-lock=", super::locks::RULE);
+    }
+
     /// Sends the waiting changes, and checks that both systems have this closed file.
     fn assert_closed(&self, path: &str, bytes: &str) {
         self.send();
@@ -42,6 +49,30 @@ impl Pair {
             let listed = system.ok(["ls", "-l", path]);
             assert!(listed.contains("rw-------"), "{listed}");
         }
+    }
+}
+
+#[test]
+fn an_object_arrives_with_its_etag_its_metadata_and_its_tags() {
+    let (pair, key) = (Pair::with_stream("/my-bucket"), "/my-bucket/p/q/r");
+    let headers = [("content-type", "text/csv"), ("x-amz-meta-a", "1")];
+    // This does not fit into a record.
+    let bytes = "a,b\n".repeat(100_000);
+    let put = pair.at_source.with(&format!("PUT {key}"), &headers, bytes);
+    pair.send();
+    pair.at_target.ok(&format!("PUT {key}?tagging="), TAGS);
+    pair.send();
+    for client in [&pair.at_source, &pair.at_target] {
+        let got = client.ok(&format!("GET {key}"), "");
+        for (name, value) in headers.into_iter().chain([("etag", put.header("etag"))]) {
+            assert_eq!(got.header(name), value);
+        }
+        let tags = client.ok(&format!("GET {key}?tagging="), "");
+        assert_eq!(tags.all("Value"), ["1"]);
+        assert_eq!(
+            client.ok("GET /my-bucket", "").all("Key"),
+            ["in/k", "p/q/r"]
+        );
     }
 }
 
@@ -89,6 +120,20 @@ fn a_refused_put_leaves_the_old_object_and_an_empty_prefix_stays() {
 }
 
 #[test]
+fn a_locked_object_gets_the_tags_of_its_copy_and_keeps_its_lock() {
+    let pair = Pair::with_stream("/my-bucket");
+    pair.lock_new_objects_of_target();
+    pair.at_target.ok("PUT /my-bucket/held", "kept");
+    pair.send();
+    pair.at_source.ok("PUT /my-bucket/held?tagging=", TAGS);
+    pair.send();
+    let tags = pair.at_target.ok("GET /my-bucket/held?tagging=", "");
+    assert_eq!(tags.all("Value"), ["1"]);
+    pair.target.refused(5, ["rm", "/my-bucket/held"]);
+    pair.source.ok(["rm", "/my-bucket/held"]);
+}
+
+#[test]
 fn a_stream_goes_on_when_a_refused_name_is_taken_back() {
     let pair = Pair::with_stream("/my-bucket");
     let run = ["repl", "run", "s", "-q", "--until-idle"];
@@ -99,10 +144,7 @@ fn a_stream_goes_on_when_a_refused_name_is_taken_back() {
     pair.send();
 
     pair.target.steps("config set directory_entries_max 100");
-    let versioning = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
-    pair.at_target.ok("PUT /my-bucket?versioning=", versioning);
-    pair.at_target
-        .ok("PUT /my-bucket?object-lock=", super::locks::RULE);
+    pair.lock_new_objects_of_target();
     pair.at_target.ok("PUT /my-bucket/held", "kept");
     pair.send();
     pair.source.steps("mv /my-bucket/held /my-bucket/moved");

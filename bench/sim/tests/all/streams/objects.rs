@@ -1,0 +1,249 @@
+//! Tests that S3 shows the same keys, ETags, metadata and tags at both ends of a stream (FS-F20).
+use super::{
+    ROUNDS, Site, When, assert_once_and_in_order, create, drain, interrupt, quiet_with, seeds,
+    sites,
+};
+use dfs_fs::v1::change_object::Change;
+use dfs_fs::v1::object_request::Wanted;
+use dfs_fs::{ObjectAddress, Stream, source_of, v1};
+
+impl Site {
+    fn key(&self, key: &str) -> ObjectAddress {
+        let (bucket, key) = (self.at("."), key.to_owned());
+        ObjectAddress { bucket, key }
+    }
+
+    /// Runs `PUT KEY TEXT`, `TAG KEY TEXT`, `DELETE KEY`, `DELETE KEY VERSION`, or a command for files.
+    async fn s3(&self, command: &str) -> bool {
+        let words: Vec<&str> = command.split(' ').collect();
+        let (at, text) = (self.key(words[1]), (*words.last().unwrap()).to_owned());
+        let mut content = None;
+        let change = match words[0] {
+            "PUT" => {
+                let bytes = if at.key.ends_with('/') { "" } else { &text };
+                let stored = self.fs.store_object(&at, source_of(bytes.to_owned()), None);
+                content = Some(Box::pin(stored).await.unwrap());
+                Change::Put(v1::PutObject {
+                    details: format!("type {text}").into(),
+                    etag: text,
+                    ..v1::PutObject::default()
+                })
+            }
+            "TAG" => Change::Tag(v1::TagObject {
+                version: None,
+                tags: text.into(),
+            }),
+            "DELETE" => Change::Delete(v1::DeleteObject {
+                version: text.parse().ok(),
+                ..v1::DeleteObject::default()
+            }),
+            _ => return self.run(command).await.is_ok(),
+        };
+        let changed = self.fs.change_object(&at, change, None, content);
+        Box::pin(changed).await.is_ok()
+    }
+
+    async fn s3_all(&self, commands: &str) {
+        for command in commands.split(", ").filter(|it| !it.is_empty()) {
+            assert!(self.s3(command).await, "{command}");
+        }
+    }
+
+    /// Returns all versions. The ETags of files that S3 has not written come from their inodes, and are left out. No
+    /// test uploads parts, so only these end with `-1`.
+    async fn versions(&self) -> Vec<(String, v1::ObjectInfo)> {
+        let list = v1::ListObjects {
+            set: v1::ObjectSet::Versions as i32,
+            limit: 1000,
+            ..v1::ListObjects::default()
+        };
+        let (all, mut versions) = (self.key(""), Vec::new());
+        let page = Box::pin(self.fs.objects(&all, When::Head, Wanted::List(list))).await;
+        for listed in page.unwrap().value.objects {
+            let (at, number) = (self.key(&listed.key), listed.info.unwrap().version);
+            let found = Box::pin(self.fs.object(&at, When::Head, Some(number), None)).await;
+            let mut info = found.unwrap().value.objects.remove(0).info.unwrap();
+            if info.etag.ends_with("-1") {
+                info.etag.clear();
+            }
+            versions.push((listed.key, info));
+        }
+        versions
+    }
+
+    async fn change_objects_at_random(&self) {
+        for _ in 0..10 {
+            let key = ["a", "b", "d/a", "d/e/a", "d/"][self.below(5) as usize];
+            let number = self.below(1 << 30);
+            let command = match self.below(12) {
+                0..=2 => format!("PUT {key} {number}"),
+                3..=6 => format!("TAG {key} {number}"),
+                7 | 8 => format!("DELETE {key}"),
+                9 => format!("append {key} {number}"),
+                10 => format!("chmod {key} {number}"),
+                _ => format!("mv {key} b"),
+            };
+            let is_done = self.s3(&command).await;
+            assert!(is_done || !command.starts_with("PUT"), "{command}");
+        }
+    }
+}
+
+/// Sends all changes, and returns the versions, which both ends must have. Each is shown as `KEY=ETAG:TAGS`.
+async fn drain_objects(stream: &mut Stream, sites: &[Site; 2]) -> String {
+    drain(stream, sites).await;
+    let versions = sites[0].versions().await;
+    assert_eq!(versions, sites[1].versions().await);
+    let shown = versions.iter().map(|(key, info)| {
+        let etag = info.etag.get(..3).unwrap_or(&info.etag);
+        format!("{key}={etag}:{}", String::from_utf8_lossy(&info.tags))
+    });
+    shown.collect::<Vec<_>>().join(" ")
+}
+
+/// Changes that are sent, changes of the source, later changes of the target, and the result. `d41` is the ETag of no bytes.
+const CASES: [[&str; 4]; 20] = [
+    ["", "PUT p/q/r 1, TAG p/q/r x", "", "p/q/r=1:x"],
+    ["PUT p/q/r 1", "", "DELETE p/q/r", ""],
+    ["", "PUT p/a 1", "PUT p/b 2", "p/a=1: p/b=2:"],
+    ["PUT p/a 1", "DELETE p/a", "PUT p/b 2", "p/b=2:"],
+    ["PUT p/a 1", "PUT p/b 2", "DELETE p/a", "p/b=2:"],
+    ["PUT p/a 1", "PUT p/ 2", "", "p/=2: p/a=1:"],
+    ["PUT p/ 1, PUT p/a 2", "", "DELETE p/", "p/a=2:"],
+    ["PUT p/a 1", "mode p 755", "", "p/=d41: p/a=1:"],
+    [
+        "PUT p/ 1, PUT p/a 2",
+        "DELETE p/",
+        "mode p 700, DELETE p/a",
+        "p/=d41:",
+    ],
+    [
+        "PUT p/ 1, PUT p/a 2",
+        "mode p 700",
+        "DELETE p/",
+        "p/=1: p/a=2:",
+    ],
+    [
+        "PUT p/ 1, PUT p/a 2",
+        "DELETE p/, mode p 700",
+        "",
+        "p/=d41: p/a=2:",
+    ],
+    ["", "PUT p/ 1", "PUT p/a 2", "p/=1: p/a=2:"],
+    ["", "PUT p/a 1", "PUT p/ 2", "p/=2: p/a=1:"],
+    ["", "mkdir p", "PUT p/a 1", "p/a=1:"],
+    ["", "PUT p/a 1", "mkdir p", "p/=d41: p/a=1:"],
+    ["PUT k 1", "TAG k x", "TAG k y", "k=1:y"],
+    ["PUT k 1", "PUT k 2", "TAG k y", "k=2:"],
+    ["PUT k 1", "TAG k x", "append k 2", "k=:"],
+    ["PUT k 1", "", "ln k ^k, ln ^k l", "k=1: l=1:"],
+    ["PUT k 1", "PUT k 2", "PUT k 3", "k=3:"],
+];
+
+#[test]
+fn both_ends_have_the_same_objects_after_a_conflict() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        for (number, case @ [sent, of_source, of_target, expected]) in CASES.iter().enumerate() {
+            println!("{case:?}");
+            let sites = sites(&clients, &format!("objects-{number}")).await;
+            sites[0].s3_all(sent).await;
+            let mut stream = create(&sites, true).await;
+            drain_objects(&mut stream, &sites).await;
+            sites[0].s3_all(of_source).await;
+            sites[1].s3_all(of_target).await;
+            assert_eq!(drain_objects(&mut stream, &sites).await, *expected);
+        }
+    });
+}
+
+#[test]
+fn versions_and_delete_markers_keep_their_numbers() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "versions").await;
+        let source = &sites[0];
+        source.s3_all("PUT d/k 0").await;
+        for site in &sites {
+            let (name, value) = ("dfs.bucket.versioning".into(), "Enabled".into());
+            let (top, set) = (site.at("."), vec![v1::Xattr { name, value }]);
+            let enabled = Box::pin(site.fs.set_xattrs(&top, set, Vec::new())).await;
+            enabled.unwrap();
+        }
+        source.s3_all("PUT d/k 1").await;
+        let mut stream = create(&sites, false).await;
+        source.s3_all("PUT d/k 2, TAG d/k x, DELETE d/k").await;
+        drain_objects(&mut stream, &sites).await;
+        let (_, marker) = source.versions().await.remove(0);
+        assert!(marker.is_delete_marker);
+
+        let delete_marker = format!("DELETE d/k {}", marker.version);
+        source.s3_all(&delete_marker).await;
+        let versions = drain_objects(&mut stream, &sites).await;
+        assert_eq!(versions, "d/k=2:x d/k=1: d/k=0:");
+    });
+}
+
+#[test]
+fn a_new_stream_gives_an_equal_file_its_object() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "equal").await;
+        let [source, target] = &sites;
+        source
+            .s3_all("PUT p/k 1, touch p/k 1, put t 2, touch t 2")
+            .await;
+        target
+            .s3_all("mkdir p, put p/k 1, touch p/k 1, PUT t 2, touch t 2")
+            .await;
+        let mut stream = create(&sites, true).await;
+        assert_eq!(drain(&mut stream, &sites).await, 0, "no bytes are sent");
+        assert_eq!(drain_objects(&mut stream, &sites).await, "p/k=1: t=2:");
+    });
+}
+
+#[test]
+fn the_later_tags_win_also_in_a_run() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "run").await;
+        let (mut stream, [source, target]) = (create(&sites, true).await, &sites);
+        source.s3_all("PUT k 1").await;
+        drain_objects(&mut stream, &sites).await;
+        for (site, command) in [
+            (source, "PUT j 2"),
+            (target, "TAG k y"),
+            (source, "TAG k z"),
+        ] {
+            site.s3_all(command).await;
+            processes.sleep(std::time::Duration::from_millis(5)).await;
+        }
+        assert_eq!(drain_objects(&mut stream, &sites).await, "j=2: k=1:z");
+    });
+}
+
+#[test]
+fn random_changes_of_objects_converge() {
+    for seed in seeds() {
+        println!("seed {seed}");
+        quiet_with(seed, |processes, clients| async move {
+            processes.until_newest_format().await;
+            let sites = sites(&clients, "random").await;
+            let (mut stream, [source, target]) = (create(&sites, true).await, &sites);
+            for _ in 0..ROUNDS {
+                futures::join!(
+                    Box::pin(source.change_objects_at_random()),
+                    Box::pin(target.change_objects_at_random()),
+                    Box::pin(interrupt(&mut stream, source)),
+                );
+                if source.below(2) == 0 {
+                    drain_objects(&mut stream, &sites).await;
+                }
+            }
+            drain_objects(&mut stream, &sites).await;
+            for site in &sites {
+                assert_once_and_in_order(site).await;
+            }
+        });
+    }
+}
