@@ -30,11 +30,12 @@ const ENDPOINTS: [(&str, &str); 11] = [
     ("IDENTITY_ENDPOINT", "http://MOCK"),
 ];
 
-/// Makes each kind of request, and prints its outcome.
+/// Makes each kind of request, and prints its outcome. It does nothing unless `run` has started it.
 #[tokio::test]
-#[ignore = "`run` starts it in a process of its own"]
 async fn child() {
-    let target = given::text_variable(TARGET).unwrap();
+    let Some(target) = given::text_variable(TARGET) else {
+        return;
+    };
     let (env, target) = (Env::real(), target.parse::<Target>().unwrap());
     let store = match Store::open(&env, &target, IfMissing::Refuse).await {
         Ok(store) => store,
@@ -90,12 +91,7 @@ async fn run(scheme: &str, variables: &[(&str, &str)]) -> Outcome {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mock = listener.local_addr().unwrap().to_string();
     let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args([
-        "--exact",
-        "store::environment_tests::child",
-        "--ignored",
-        "--nocapture",
-    ]);
+    command.args(["--exact", "store::environment_tests::child", "--nocapture"]);
     command.env_clear().kill_on_drop(true);
     command.env(TARGET, format!("{scheme}://bucket"));
     for &(name, value) in ENDPOINTS.as_slice().iter().chain(variables) {

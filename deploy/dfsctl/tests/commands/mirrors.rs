@@ -63,17 +63,6 @@ fn pair() -> (System, System) {
     (east, west)
 }
 
-/// The sequencer's figure also decides about the alert `DfsReplicaLag`.
-fn assert_materializer_has_no_lag(mirror: &System) {
-    let name = until("had the materializer folded the journal", || {
-        let listed = mirror.json("node list");
-        let mut items = listed["items"].as_array()?.iter();
-        let found = items.find(|it| it["state"] == "active" && it["applied"].as_u64() > Some(0))?;
-        (found["lag"] == 0).then(|| found["name"].as_str().expect("a name").to_owned())
-    });
-    ok(mirror, &format!("node wait {name} --for caught-up"));
-}
-
 fn assert_refusals(east: &System, west: &System) {
     west.refused(11, ["audit"]);
     west.refused(11, ["job", "list"]);
@@ -114,6 +103,19 @@ fn assert_changes_ignore_the_bound(mirror: &System, before: u64) {
     }
 }
 
+/// The sequencer's figure also decides about the alert `DfsReplicaLag`.
+#[test]
+fn a_materializer_of_a_mirror_catches_up_with_its_journal() {
+    let (_source, mirror) = pair();
+    let name = until("had the materializer folded the journal", || {
+        let listed = mirror.json("node list");
+        let mut items = listed["items"].as_array()?.iter();
+        let found = items.find(|it| it["state"] == "active" && it["applied"].as_u64() > Some(0))?;
+        (found["lag"] == 0).then(|| found["name"].as_str().expect("a name").to_owned())
+    });
+    ok(&mirror, &format!("node wait {name} --for caught-up"));
+}
+
 #[test]
 fn a_mirror_outlives_its_source() {
     let (east, west) = pair();
@@ -152,7 +154,6 @@ fn a_mirror_outlives_its_source() {
     let last = put(&east, "second");
     ok(&west, "dev up");
     follows(&west, last);
-    assert_materializer_has_no_lag(&west);
     assert!(ok(&west, "repl get west").contains("50.0 MiB/s"));
     let verified = west.json("repl verify west");
     assert!(
