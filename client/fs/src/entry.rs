@@ -139,6 +139,12 @@ impl Entry {
         (self.uid, self.gid, &self.acl) == (other.uid, other.gid, &other.acl)
     }
 
+    /// Compares the modes, the owners and the ACLs.
+    pub(crate) fn has_permissions_of(&self, other: &Entry) -> bool {
+        self.has_users_of(other)
+            && (self.mode, &self.default_acl) == (other.mode, &other.default_acl)
+    }
+
     /// Compares files by size, time and checksum. Without a known checksum, they differ.
     pub(crate) fn is_copy_of(&self, other: &Entry) -> bool {
         let summary = |it: &Entry| (it.size, it.mtime_ns, it.crc32c);

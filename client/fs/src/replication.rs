@@ -556,6 +556,7 @@ impl Stream {
                 Err(refusal) if is_outdated(&refusal) => {
                     Box::pin(self.end(changed).check_version()).await?;
                     self.attempt.refusals += 1;
+                    self.attempt.has_given_object = false;
                     if self.attempt.refusals == REFUSALS_MAX {
                         return Err(as_busy(&refusal));
                     }

@@ -534,6 +534,23 @@ fn few_of_many_links_that_were_removed_again_are_sent() {
         let events = target.events().await;
         let links = events.iter().filter(|it| it.action() == FeedAction::Link);
         assert_eq!(links.count(), 8);
+
+        // The only name that stays is not left out.
+        let inode = async |name| {
+            Box::pin(target.fs.stat(&target.at(name), When::Head))
+                .await
+                .unwrap()
+                .inode
+        };
+        let before = inode("f").await;
+        source
+            .run_all("ln f 1, ln f 2, ln f 3, ln f 4, ln f 5, ln f 6, ln f new")
+            .await;
+        source
+            .run_all("rm 1, rm 2, rm 3, rm 4, rm 5, rm 6, rm f, rm stays, mv new g")
+            .await;
+        drain(&mut stream, &sites).await;
+        assert_eq!(inode("g").await, before);
     });
 }
 

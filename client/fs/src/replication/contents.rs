@@ -14,7 +14,7 @@ use super::conflicts::Loser;
 use super::end::{Lookup, address};
 use super::names::{Decision, Placing};
 use super::nodes::{Node, empty_row};
-use super::objects::object_of;
+use super::objects::{object_of, with_joined_object};
 use super::rights::{clearing, closing, lends_more, reopens};
 use super::transfer::bytes_in;
 use super::write::{Action, Write};
@@ -53,11 +53,6 @@ impl Version {
 
     fn object(&self) -> Option<v1::ObjectInfo> {
         self.object.as_deref().cloned()
-    }
-
-    fn has_access_of(&self, other: &Version) -> bool {
-        let (one, other) = (&self.entry, &other.entry);
-        one.has_users_of(other) && (one.mode, &one.default_acl) == (other.mode, &other.default_acl)
     }
 
     fn attr(&self) -> v1::Attr {
@@ -330,7 +325,7 @@ impl Decision<'_> {
                 later.bytes = set.bytes
                     || (later.bytes && !Box::pin(self.have_same_bytes(&theirs, old)).await?);
                 later.time &= set.time || theirs.entry.mtime_ns != old.entry.mtime_ns;
-                later.access &= set.access || !theirs.has_access_of(old);
+                later.access &= set.access || !theirs.entry.has_permissions_of(&old.entry);
                 later.xattrs &= set.xattrs || theirs.entry.xattrs != old.entry.xattrs;
             }
             return Ok(later);
@@ -385,7 +380,7 @@ impl Decision<'_> {
         Ok(write.map(|write| Write {
             rows,
             completes,
-            ..self.with_joined_object(write, winner, loser)
+            ..with_joined_object(write, winner, loser)
         }))
     }
 
@@ -402,7 +397,7 @@ impl Decision<'_> {
             return Ok(None);
         };
         let (had, mut attr) = (old.attr(), version.attr());
-        let sets_access = parts.access && !old.has_access_of(&version);
+        let sets_access = parts.access && !old.entry.has_permissions_of(&version.entry);
         let sets_xattrs = parts.xattrs && old.entry.xattrs != version.entry.xattrs;
         let source = |is_sent| if is_sent { &version } else { &old };
         let mut access = (sets_access || sets_xattrs).then(|| v1::StreamAccess {

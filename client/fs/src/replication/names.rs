@@ -267,12 +267,7 @@ impl<'a> Decision<'a> {
         if !change.parts.names || (change.from.is_none() && !change.is_link) {
             return Ok(None);
         }
-        let names = &own.row.places;
-        let is_passing =
-            names.len() <= had.len() && names.iter().all(|it| Some(it) != change.to.as_ref());
-        // Above NAMES_MAX, the stream could not even send the later removals.
-        let names_max = if is_passing { FEW_NAMES } else { NAMES_MAX };
-        if change.is_link && had.len() >= names_max {
+        if change.is_link && Box::pin(self.skips_link(own, had, change)).await? {
             return Ok(None);
         }
         if let Some(to) = &change.to
@@ -294,6 +289,31 @@ impl<'a> Decision<'a> {
             to: change.to.clone(),
             is_last: true,
         }))
+    }
+
+    /// Returns whether a link is left to a later change. `had` are the names of the partner.
+    async fn skips_link(
+        &self,
+        own: &Node,
+        had: &[StreamPlace],
+        link: &Change,
+    ) -> Result<bool, Refusal> {
+        let names = &own.row.places;
+        // With one more name, the stream could not even send the later removals.
+        if had.len() >= NAMES_MAX {
+            return Ok(true);
+        }
+        let stays = names.len() > had.len() || names.iter().any(|it| Some(it) == link.to.as_ref());
+        if stays || had.len() < FEW_NAMES {
+            return Ok(false);
+        }
+        // Without the link, the partner must still keep a name.
+        for name in names {
+            if (self.same_place(own.side, name).await?).is_some_and(|it| had.contains(&it)) {
+                return Ok(true);
+            }
+        }
+        Ok(names.is_empty())
     }
 
     async fn first_difference(

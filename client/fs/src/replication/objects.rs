@@ -5,6 +5,7 @@ use dfs_wire::v1::ObjectInfo;
 use prost::Message;
 
 use super::backlog::Change;
+use super::changes::FIRST_COPY_US;
 use super::names::Decision;
 use super::nodes::Node;
 use super::write::{Action, Write};
@@ -22,10 +23,40 @@ fn objects_of(one: &Node, other: &Node) -> Option<(ObjectInfo, ObjectInfo)> {
     of(one).zip(of(other))
 }
 
-/// Returns whether `one` has an ETag or tags that `other` would only remove.
-fn knows_more(one: &ObjectInfo, other: &ObjectInfo) -> bool {
-    other.etag.is_empty()
-        && (!one.etag.is_empty() || (other.tags.is_empty() && !one.tags.is_empty()))
+/// Returns whether S3 has written the entry, or has given it a version.
+fn is_of_s3(object: &ObjectInfo) -> bool {
+    !object.etag.is_empty() || object.is_delete_marker || object.version != 0
+}
+
+/// An implied directory ends with its last key, and a put makes it again with other permissions. So a directory becomes
+/// implied only if its partner has the same permissions, and no later change of its own has set them.
+fn may_become_implied(directory: &Node, partner: &Node) -> bool {
+    let (set, entries) = (
+        directory.waiting.in_place,
+        directory.entry.as_ref().zip(partner.entry.as_ref()),
+    );
+    !set.access && !set.xattrs && entries.is_some_and(|(one, other)| one.has_permissions_of(other))
+}
+
+/// Returns the object for two entries with the same bytes that become one. Neither loses its ETag or its tags to an entry
+/// without them.
+fn joined(winner: &Node, loser: &Node) -> Option<ObjectInfo> {
+    let (won, lost) = objects_of(winner, loser)?;
+    let keeps_tags =
+        winner.waiting.sets_object || !(won.tags.is_empty() || loser.waiting.sets_object);
+    let tags = if keeps_tags { &won.tags } else { &lost.tags }.clone();
+    let is_first_copy = loser.waiting.latest_us <= Some(FIRST_COPY_US);
+    let may_be_implied = lost.is_implied || (is_first_copy && may_become_implied(loser, winner));
+    let kept = if is_of_s3(&lost) && !is_of_s3(&won) {
+        lost
+    } else {
+        won
+    };
+    Some(ObjectInfo {
+        is_implied: kept.is_implied && may_be_implied && tags.is_empty(),
+        tags,
+        ..kept
+    })
 }
 
 /// Returns the object of a file after its partner has changed its own. With another ETag, the file has other bytes, or one
@@ -77,28 +108,25 @@ impl Decision<'_> {
         };
         let theirs = partner.waiting;
         self.attempt.has_rival |= theirs.sets_object || theirs.latest_us.is_some();
-        // As an implied directory, the partner would lose its later permissions and attributes with its last key.
-        sent.is_implied &= !theirs.in_place.access && !theirs.in_place.xattrs;
-        let is_overtaken = theirs.sets_object
-            || theirs.sent_bytes_lsn > partner.row.bytes_lsn && !partner.is_directory();
+        sent.is_implied &= had.is_implied || may_become_implied(partner, own);
+        let has_new_bytes =
+            !partner.is_directory() && theirs.sent_bytes_lsn > partner.row.bytes_lsn;
+        let is_overtaken = theirs.sets_object || has_new_bytes;
         let wanted = match change.sets_object && !is_overtaken {
             true if partner.is_directory() => sent,
             true => after_change(had.clone(), sent),
-            // Any other change can only end the mark of an implied directory.
+            // Any other change can only end the mark of an implied directory, also a later mark.
             false if had.is_implied && !sent.is_implied => sent,
             false => had.clone(),
         };
         giving(write, partner, &had, wanted)
     }
 
-    /// Returns the write that must come before a join of equal entries, if the winner lacks the object of the loser.
+    /// Returns the write that must come before a join of equal entries, if the winner is to get something of the loser.
     pub(super) fn object_for_winner(&mut self, winner: &Node, loser: &Node) -> Option<Write> {
-        let (had, sent) = objects_of(winner, loser)?;
-        // A locked entry takes only the tags, so this is tried once.
-        if !self.end(loser.side).sends()
-            || !knows_more(&sent, &had)
-            || self.attempt.has_given_object
-        {
+        let (had, wanted) = (object_of(winner.entry.as_ref()?)?, joined(winner, loser)?);
+        // A locked entry takes only the tags, so this is done once.
+        if wanted == had || !self.end(loser.side).sends() || self.attempt.has_given_object {
             return None;
         }
         self.attempt.has_given_object = true;
@@ -106,20 +134,16 @@ impl Decision<'_> {
             completes: false,
             ..Write::note(winner.side, Vec::new())
         };
-        Some(giving(write, winner, &had, sent))
+        Some(giving(write, winner, &had, wanted))
     }
+}
 
-    /// Adds the object of the winner to the write that makes one entry of two.
-    pub(super) fn with_joined_object(&self, write: Write, winner: &Node, loser: &Node) -> Write {
-        let Some((mut sent, had)) = objects_of(winner, loser) else {
-            return write;
-        };
-        // FS-F19: a directory that may stay closed must not end with its last key.
-        sent.is_implied &= matches!(write.action, Action::Note) || self.end(loser.side).sends();
-        match knows_more(&had, &sent) {
-            true => write,
-            false => giving(write, loser, &had, sent),
-        }
+/// Adds their common object to the write that makes one entry of two.
+pub(super) fn with_joined_object(write: Write, winner: &Node, loser: &Node) -> Write {
+    let had = loser.entry.as_ref().and_then(object_of);
+    match had.zip(joined(winner, loser)) {
+        Some((had, wanted)) => giving(write, loser, &had, wanted),
+        None => write,
     }
 }
 

@@ -71,7 +71,7 @@ pub(super) struct Write {
     /// The entry at the place, and the one that a rename replaces.
     pub(super) expected: Vec<v1::StreamEntry>,
     pub(super) access: Option<v1::StreamAccess>,
-    /// What S3 is to know about the entry afterwards.
+    /// The new value of its attribute `dfs.object`.
     pub(super) object: Option<v1::ObjectInfo>,
     pub(super) rows: Vec<StreamRow>,
     /// The record counts as a change of its own cluster, and is sent to the other one.

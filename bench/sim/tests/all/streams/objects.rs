@@ -131,7 +131,7 @@ const CASES: [[&str; 4]; 20] = [
     ],
     ["", "PUT p/ 1", "PUT p/a 2", "p/=1: p/a=2:"],
     ["", "PUT p/a 1", "PUT p/ 2", "p/=2: p/a=1:"],
-    ["", "mkdir p", "PUT p/a 1", "p/a=1:"],
+    ["", "mkdir p", "PUT p/a 1", "p/=d41: p/a=1:"],
     ["", "PUT p/a 1", "mkdir p", "p/=d41: p/a=1:"],
     ["PUT k 1", "TAG k x", "TAG k y", "k=1:y"],
     ["PUT k 1", "PUT k 2", "TAG k y", "k=2:"],
@@ -191,14 +191,31 @@ fn a_new_stream_gives_an_equal_file_its_object() {
         let sites = sites(&clients, "equal").await;
         let [source, target] = &sites;
         source
-            .s3_all("PUT p/k 1, touch p/k 1, put t 2, touch t 2")
+            .s3_all("PUT p/k 1, touch p/k 1, put t 2, touch t 2, TAG t x")
             .await;
         target
-            .s3_all("mkdir p, put p/k 1, touch p/k 1, PUT t 2, touch t 2")
+            .s3_all("mkdir p, put p/k 1, touch p/k 1, TAG p/k y, PUT t 2, touch t 2")
             .await;
         let mut stream = create(&sites, true).await;
         assert_eq!(drain(&mut stream, &sites).await, 0, "no bytes are sent");
-        assert_eq!(drain_objects(&mut stream, &sites).await, "p/k=1: t=2:");
+        assert_eq!(drain_objects(&mut stream, &sites).await, "p/k=1:y t=2:x");
+    });
+}
+
+#[test]
+fn a_closed_directory_of_the_target_does_not_end_with_its_last_key() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "closed").await;
+        let (mut stream, [source, target]) = (create(&sites, false).await, &sites);
+        source.s3_all("PUT p/ 1, PUT p/a 2").await;
+        drain_objects(&mut stream, &sites).await;
+        target.s3_all("mode p 700").await;
+        source.s3_all("DELETE p/").await;
+        assert!(Box::pin(stream.advance(100)).await.unwrap().is_idle);
+        target.s3_all("DELETE p/a").await;
+        let directory = Box::pin(target.fs.stat(&target.at("p"), When::Head)).await;
+        assert_eq!(directory.unwrap().mode, 0o700);
     });
 }
 
