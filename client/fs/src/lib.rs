@@ -67,9 +67,10 @@
 //!   unpaired entry counts as from the source if the same directory there has an unpaired entry of its name and kind.
 //!   A two-way stream keeps two directories apart if joining them could expose entries that only one of them has.
 //! - F20 The record that makes an entry or writes its bytes also sets what S3 knows about that version, so an ETag never
-//!   belongs to other bytes. A change of tags, or of whether a directory is implied, sends the present state. It is left out if
-//!   the partner has a later change of its object or its bytes, unless it ends the mark of an implied directory, and it conflicts with nothing else. Such records always need an
-//!   unchanged entry (F11). In a join, an ETag or tags win against an entry without them.
+//!   belongs to other bytes. A change of the object alone, such as new tags, sends its present state and conflicts with no
+//!   other part. It is left out if the partner has a later change of its object or its bytes, but it still ends the mark of
+//!   an implied directory. Such records always need an unchanged entry (F11). A join keeps the ETag and the tags of the
+//!   loser if the winner has none.
 
 mod acting;
 mod address;
