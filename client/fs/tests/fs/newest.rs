@@ -65,7 +65,8 @@ async fn where_nobody_has_a_newer_state_only_a_read_that_may_be_stale_is_answere
 async fn a_log_with_other_records_is_not_used_unless_it_was_promoted() {
     for is_promoted in [false, true] {
         let cluster = Cluster::new();
-        let fs = with_broken_stream(&cluster).await;
+        cluster.state.lock().lists_primary = true; // so the client has only one stream
+        let fs = after_some_changes(&cluster, Duration::from_secs(10)).await;
         let seen = cluster.state.lock().namespace.lsn;
         let (root, new) = (Address::root(0), Address::new("/new").unwrap());
         cluster.state.lock().later_us = 1000;
