@@ -42,7 +42,7 @@ const HABITS: &[Habit] = &[
     Habit {
         typed: &["mirror", "distcp", "replicate"],
         why: "trees are copied with another command",
-        advice: "Make the second tree equal to the first: dfsctl sync --delete ./photos /demo/photos. For another cluster, see dfsctl repl --help",
+        advice: "Make the second tree equal to the first: dfsctl sync --delete ./photos /demo/photos; for replication to another cluster, begin with: dfsctl repl list",
     },
     Habit {
         typed: &["check", "repair"],
