@@ -93,11 +93,7 @@ impl Fs {
     }
 
     /// Does the same, and adds the attribute that has what S3 knows about the entry.
-    pub(crate) async fn stat_with_object(
-        &self,
-        at: &Address,
-        when: When,
-    ) -> Result<Seen<Entry>, Refusal> {
+    pub async fn stat_with_object(&self, at: &Address, when: When) -> Result<Seen<Entry>, Refusal> {
         let wanted = Wanted {
             xattrs: true,
             object: true,

@@ -1,5 +1,6 @@
 //! Makes, runs and deletes streams, which replicate a directory between two clusters.
 mod again;
+mod buckets;
 mod lag;
 pub(super) mod list;
 pub(super) mod running;
@@ -93,6 +94,7 @@ pub(super) async fn create(call: &Call, args: CreateArgs) -> Outcome {
     ))
     .await?;
     Box::pin(warnings::of_ring(call, &source, &target)).await;
+    Box::pin(buckets::warn(call, [&source, &target], args.two_way)).await;
     Box::pin(warnings::confirm_replaced_files(call, &source, &target)).await?;
     if !call.options.dry_run {
         made = Box::pin(Stream::create(&source, &target, args.two_way, options)).await?;

@@ -3,6 +3,8 @@ use super::wire::Client;
 use crate::system::System;
 
 const TAGS: &str = "<Tagging><TagSet><Tag><Key>a</Key><Value>1</Value></Tag></TagSet></Tagging>";
+const LIFECYCLE: &str = "<LifecycleConfiguration><Rule><Filter></Filter><Status>Enabled</Status>\
+    <Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>";
 
 /// Two systems that both have the object `in/k` with the bytes `old`.
 struct Pair {
@@ -39,6 +41,42 @@ impl Pair {
         self.at_target.ok("PUT /my-bucket?versioning=", enabled);
         self.at_target
             .ok("PUT /my-bucket?object-lock=", super::locks::RULE);
+    }
+
+    /// Counts the warnings with these words in a dry run of a new stream.
+    fn warnings(&self, arguments: &str, words: &str) -> usize {
+        let line = format!("repl create stream t {arguments} --paused --dry-run");
+        let tried = self.source.run(line.split(' '));
+        assert_eq!(tried.code, 0, "{}", tried.stderr);
+        tried.stderr.matches(words).count()
+    }
+
+    /// The bucket of the target must have object lock, and no stream may exist.
+    fn assert_warnings(&self) {
+        let (whole, inside) = ("/my-bucket other:/my-bucket", "inside a bucket");
+        self.at_source.ok("PUT /fresh", "");
+        self.source
+            .steps("chmod 755 /my-bucket; mkdir -p /fresh/p /plain/p /hidden/p /hidden/.s3");
+        self.target
+            .steps("chmod 755 /my-bucket; mkdir -p /my-bucket/p /plain/p");
+        for (arguments, prefixes, locks) in [
+            (whole, 0, 1),
+            ("/ other:/", 0, 1),
+            ("/plain/p other:/plain/p", 0, 0),
+            ("/my-bucket/in other:/my-bucket/p", 2, 1),
+            ("/fresh/p other:/plain", 1, 0),
+            ("/hidden/p other:/plain", 1, 0),
+        ] {
+            let counts = [inside, "has object lock"].map(|it| self.warnings(arguments, it));
+            assert_eq!(counts, [prefixes, locks], "{arguments}");
+        }
+        let (two_way, rules) = (format!("{whole} --two-way"), "both have lifecycle rules");
+        for (client, count) in [(&self.at_source, 0), (&self.at_target, 1)] {
+            client.ok("PUT /my-bucket?lifecycle=", LIFECYCLE);
+            assert_eq!(self.warnings(&two_way, rules), count);
+        }
+        assert_eq!(self.warnings("/ other:/ --two-way", rules), 1);
+        assert_eq!(self.warnings(whole, rules), 0);
     }
 
     /// Sends the waiting changes, and checks that both systems have this closed file.
@@ -131,6 +169,9 @@ fn a_locked_object_gets_the_tags_of_its_copy_and_keeps_its_lock() {
     assert_eq!(tags.all("Value"), ["1"]);
     pair.target.refused(5, ["rm", "/my-bucket/held"]);
     pair.source.ok(["rm", "/my-bucket/held"]);
+
+    pair.source.steps("repl delete s");
+    pair.assert_warnings();
 }
 
 #[test]

@@ -1,0 +1,127 @@
+//! Warns of what a new stream does to buckets of S3. A failed read only omits its warning.
+//!
+//! Only a gateway knows its root, so buckets are recognized by the traces that S3 leaves in the tree.
+use super::address_in;
+use bytes::Bytes;
+use dfs_cli::call::Call;
+use dfs_cli::quote::for_shell;
+use dfs_fs::{Address, Fs, ObjectAddress, StreamEnd, When};
+use dfs_wire::objects::{HIDDEN, INFO, LIFECYCLE};
+use dfs_wire::shards::overlap;
+use dfs_wire::v1::object_request::Wanted;
+use futures::future::join_all;
+
+/// A stream's directory may be the root of a gateway. So many of its entries are checked, each with one request.
+const ENTRIES_MAX: u32 = 256;
+
+/// A directory with settings of a bucket.
+struct Bucket {
+    shown: String,
+    /// Its name in the directory of the stream; empty if it is that directory, or above it.
+    name: Bytes,
+    has_lifecycle: bool,
+    has_lock: bool,
+}
+
+pub(super) async fn warn(call: &Call, ends: [&StreamEnd; 2], is_two_way: bool) {
+    let mut buckets = [Vec::new(), Vec::new()];
+    for (end, found) in ends.into_iter().zip(&mut buckets) {
+        if Box::pin(is_prefix(end)).await {
+            call.messages.note(&format!(
+                "warning: {} seems to lie inside a bucket. The stream does not send keys that are not paths, and a put of the \
+                 key a/b removes the object a in the other cluster\n  do: if S3 writes there, replicate the whole bucket instead",
+                shown(end, &end.top)
+            ));
+        }
+        *found = Box::pin(buckets_of(end)).await;
+    }
+    for bucket in buckets.iter().flatten().filter(|it| it.has_lock) {
+        call.messages.note(&format!(
+            "warning: the bucket {} has object lock. Objects arrive without their locks, and a change of a locked object can \
+             stop the stream\n  do: use a mirror instead; see dfsctl repl create mirror --help",
+            bucket.shown
+        ));
+    }
+    let [of_source, of_target] = &buckets;
+    for one in of_source.iter().filter(|it| is_two_way && it.has_lifecycle) {
+        let is_rival = |it: &&Bucket| it.has_lifecycle && overlap(&one.name, &it.name);
+        if let Some(other) = of_target.iter().find(is_rival) {
+            call.messages.note(&format!(
+                "warning: the buckets {} and {} both have lifecycle rules. A rule can judge by outdated tags, and remove an \
+                 object in both clusters\n  do: keep the rules only in the bucket in which objects are tagged",
+                one.shown, other.shown
+            ));
+        }
+    }
+}
+
+fn shown(end: &StreamEnd, at: &Address) -> String {
+    for_shell(&address_in(&end.profile, at.path()))
+}
+
+/// Returns a directory and those above it, without the root, which is never a bucket.
+fn way_up(from: &Address) -> impl Iterator<Item = Address> {
+    std::iter::successors(Some(from.clone()), Address::parent).filter(|it| !it.is_root())
+}
+
+/// Returns whether the directory of the stream is below a bucket.
+async fn is_prefix(end: &StreamEnd) -> bool {
+    for (at, parent) in way_up(&end.top).zip(way_up(&end.top).skip(1)) {
+        if is_made_by_put(&end.fs, &at).await || is_bucket(end, parent).await {
+            return true;
+        }
+    }
+    false
+}
+
+async fn is_made_by_put(fs: &Fs, at: &Address) -> bool {
+    let found = Box::pin(fs.stat_with_object(at, When::Head)).await;
+    let mut xattrs = found.iter().flat_map(|it| &it.value.xattrs);
+    xattrs.any(|it| it.name == INFO && !it.value.is_empty())
+}
+
+async fn is_bucket(end: &StreamEnd, at: Address) -> bool {
+    let found = Box::pin(end.fs.stat(&at, When::Head)).await;
+    if found.is_ok_and(|it| is_like_new_bucket(at.path(), it.mode)) {
+        return true;
+    }
+    if let Ok(hidden) = at.join(HIDDEN)
+        && Box::pin(end.fs.stat(&hidden, When::Head)).await.is_ok()
+    {
+        return true;
+    }
+    with_settings(end, at, Bytes::new()).await.is_some()
+}
+
+/// Returns whether a gateway with the default root may have created this directory as a bucket.
+fn is_like_new_bucket(path: &[u8], mode: u32) -> bool {
+    let is_allowed = |byte: &u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'.' | b'-');
+    mode == 0o700 && (3..=63).contains(&path.len()) && path.iter().all(is_allowed)
+}
+
+/// Returns the buckets with settings at the directory of the stream, above it, and directly in it.
+async fn buckets_of(end: &StreamEnd) -> Vec<Bucket> {
+    let listed = Box::pin(end.fs.list(&end.top, When::Head, b"", ENTRIES_MAX)).await;
+    let entries = listed.into_iter().flat_map(|page| page.value.entries);
+    let directories = entries.filter(|it| it.is_directory());
+    let inside = directories.filter_map(|it| Some((end.top.join(&it.name).ok()?, it.name)));
+    let all = way_up(&end.top).map(|at| (at, Bytes::new())).chain(inside);
+    let found = join_all(all.map(|(at, name)| with_settings(end, at, name))).await;
+    found.into_iter().flatten().collect()
+}
+
+async fn with_settings(end: &StreamEnd, bucket: Address, name: Bytes) -> Option<Bucket> {
+    let key = String::new();
+    let at = ObjectAddress { bucket, key };
+    let page = Box::pin(end.fs.objects(&at, When::Head, Wanted::Settings(true))).await;
+    let entry = page.ok()?.value.file?;
+    let mut ruled = entry.ruled.iter().flat_map(|it| &it.directories);
+    let has_lock =
+        ruled.any(|it| it.above == 0 && it.rules.unwrap_or_default().object_lock.is_some());
+    (has_lock || !entry.xattrs.is_empty()).then(|| Bucket {
+        shown: shown(end, &at.bucket),
+        name,
+        has_lifecycle: entry.xattrs.iter().any(|it| it.name == LIFECYCLE),
+        has_lock,
+    })
+}
