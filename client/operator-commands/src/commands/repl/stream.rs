@@ -179,7 +179,7 @@ pub(super) async fn run(call: &Call, args: RunArgs) -> Outcome {
     loop {
         let advanced = Box::pin(stream.advance(Stream::ROUND_CHANGES)).await;
         for conflict in stream.last_conflicts() {
-            let conflict = quote::one_line(conflict);
+            let conflict = quote::shown(conflict.as_bytes());
             call.messages.note(&format!("conflict: {conflict}"));
         }
         let progress = match advanced {

@@ -131,6 +131,14 @@ fn tags_and_modes_undo_no_other_change() {
     for system in [&pair.source, &pair.target] {
         system.refused(3, ["stat", path]);
     }
+
+    // The report of a conflict shows the exact name.
+    for (system, bytes) in [(&pair.source, "1"), (&pair.target, "2")] {
+        system.write("local", bytes);
+        system.ok(["put", "local", "/my-bucket/a\nb"]);
+    }
+    let said = pair.source.run(["repl", "run", "s", "--until-idle"]).stderr;
+    assert!(said.contains(r"version is /my-bucket/a\nb@"), "{said}");
 }
 
 #[test]
