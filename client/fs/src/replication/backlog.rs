@@ -264,13 +264,17 @@ pub(super) struct Last {
     departure: Option<Departure>,
     #[prost(uint64, tag = "13")]
     sent_object: u64,
+    #[prost(uint64, tag = "14")]
+    sent_object_us: u64,
 }
 
 impl Last {
     fn note(&mut self, change: &Change) {
         if change.sets_object {
             match change.route {
-                Route::Sent => self.sent_object = change.at,
+                Route::Sent => {
+                    (self.sent_object, self.sent_object_us) = (change.at, change.order_us);
+                }
                 Route::Own | Route::Kept => self.unsent = change.at,
             }
         }
@@ -338,7 +342,7 @@ impl Last {
             bytes_us: parts.bytes.then_some(self.sent_bytes_us),
             access_us: parts.access.then_some(self.sent_access_us),
             has_unsent: self.unsent >= at,
-            sets_object: self.sent_object >= at,
+            object_us: (self.sent_object >= at).then_some(self.sent_object_us),
             sent_bytes_lsn: if parts.bytes { self.sent_bytes_lsn } else { 0 },
             kept_bytes_lsn: self.kept_bytes_lsn,
         }
@@ -359,8 +363,8 @@ pub(super) struct Waiting {
     pub(super) access_us: Option<u64>,
     /// Some of the changes will not be sent.
     pub(super) has_unsent: bool,
-    /// A change of the object will be sent.
-    pub(super) sets_object: bool,
+    /// The time of the last change of the object that will be sent.
+    pub(super) object_us: Option<u64>,
     /// The last writes of bytes that will be sent, and that will be kept; 0: there is none.
     pub(super) sent_bytes_lsn: u64,
     pub(super) kept_bytes_lsn: u64,

@@ -49,11 +49,13 @@ fn may_become_implied(directory: &Node, partner: &Node) -> bool {
 }
 
 /// Returns the object for two entries with the same bytes that become one. Neither loses its ETag or its tags to an entry
-/// without them.
+/// without them. Of two waiting changes of tags, the later one wins.
 fn joined(winner: &Node, loser: &Node) -> Option<ObjectInfo> {
     let (won, lost) = objects_of(winner, loser)?;
-    let keeps_tags =
-        winner.waiting.sets_object || !(won.tags.is_empty() || loser.waiting.sets_object);
+    let keeps_tags = match (winner.waiting.object_us, loser.waiting.object_us) {
+        (None, None) => !won.tags.is_empty(),
+        (of_winner, of_loser) => of_winner >= of_loser,
+    };
     let tags = if keeps_tags { &won.tags } else { &lost.tags }.clone();
     let is_first_copy = loser.waiting.latest_us <= Some(FIRST_COPY_US);
     let may_be_implied = lost.is_implied || (is_first_copy && may_become_implied(loser, winner));
@@ -117,11 +119,11 @@ impl Decision<'_> {
             return write;
         };
         let theirs = partner.waiting;
-        self.attempt.has_rival |= theirs.sets_object || theirs.latest_us.is_some();
+        self.attempt.has_rival |= theirs.object_us.is_some() || theirs.latest_us.is_some();
         sent.is_implied &= had.is_implied || may_become_implied(partner, own);
         let has_new_bytes =
             !partner.is_directory() && theirs.sent_bytes_lsn > partner.row.bytes_lsn;
-        let is_overtaken = theirs.sets_object || has_new_bytes;
+        let is_overtaken = theirs.object_us.is_some() || has_new_bytes;
         let wanted = match change.sets_object && !is_overtaken {
             true if partner.is_directory() => sent,
             true => after_change(had.clone(), sent),

@@ -204,6 +204,27 @@ fn a_new_stream_gives_an_equal_file_its_object() {
 }
 
 #[test]
+fn the_later_tags_win_also_before_the_first_copy() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "early").await;
+        for site in &sites {
+            site.s3_all("PUT j 1, touch j 1, PUT k 1, touch k 1").await;
+        }
+        let (mut stream, [source, target]) = (create(&sites, true).await, &sites);
+        for (site, commands) in [
+            (source, "TAG k x"),
+            (target, "TAG k y, TAG j y"),
+            (source, "TAG j z"),
+        ] {
+            site.s3_all(commands).await;
+            processes.sleep(std::time::Duration::from_millis(5)).await;
+        }
+        assert_eq!(drain_objects(&mut stream, &sites).await, "j=1:z k=1:y");
+    });
+}
+
+#[test]
 fn a_closed_directory_of_the_target_does_not_end_with_its_last_key() {
     quiet_with(1, |processes, clients| async move {
         processes.until_newest_format().await;
