@@ -135,6 +135,23 @@ fn the_line_says_if_there_are_fewer_replicas_than_copies() {
 }
 
 #[test]
+fn fewer_replicas_than_copies_are_a_problem() {
+    for (there, allowed) in [(1, 1), (1, 2), (2, 1), (2, 2)] {
+        let mut seen = holding([&[0, 1]; 3]);
+        seen.status.materializers.truncate(there);
+        for (_, answer) in &mut seen.status.materializers {
+            let settings = answer.as_mut().unwrap().settings.get_or_insert_default();
+            settings.replicas = allowed;
+        }
+        let is_healthy = health(&seen) == Health::Healthy;
+        assert_eq!(is_healthy, (there, allowed) == (2, 2), "{:?}", whats(&seen));
+        let status = super::super::to_json(&seen).to_string();
+        assert_eq!(status.contains("start more materializers"), there == 1);
+        assert_eq!(status.contains("allow more replicas"), allowed == 1);
+    }
+}
+
+#[test]
 fn nobody_is_advised_to_start_a_replaced_holder() {
     let mut seen = holding([&[1], &[0, 1], &[0]]);
     let advises = |seen: &Seen, advice| super::super::to_json(seen).to_string().contains(advice);

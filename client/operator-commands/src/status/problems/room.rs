@@ -2,6 +2,7 @@
 //! tree. Pure.
 use super::{Problem, disks, outdated};
 use crate::status::Seen;
+use crate::status::slices::Slices;
 use dfs_cli::figures;
 use dfs_wire::jobs::Kind;
 use dfs_wire::limits::EXTENT_BYTES_MAX;
@@ -33,7 +34,27 @@ pub(crate) fn unmet_settings(seen: &Seen) -> Vec<Problem> {
     let wanted = setting(seen, Setting::ShardReplicas);
     let replicas = wanted.and_then(|wanted| too_few_replicas(seen, wanted));
     let racks = too_few_racks(seen);
-    files.into_iter().chain(replicas).chain(racks).collect()
+    let holders = Slices::all(seen).filter_map(|it| too_few_holders(&it, wanted?));
+    let found = files.into_iter().chain(replicas).chain(holders);
+    found.chain(racks).collect()
+}
+
+/// `allowed` is the setting `shard_replicas`. Materializers that are away count, because they have a problem of their own.
+fn too_few_holders(slices: &Slices<'_>, allowed: usize) -> Option<Problem> {
+    let (copies, there) = (slices.map.copies as usize, slices.shares.len());
+    let start = "start more materializers: dfsctl serve materializer --config FILE";
+    let raise = format!("allow more replicas: dfsctl config set shard_replicas {copies}");
+    let more = match (there < copies, allowed < copies) {
+        (false, false) => return None,
+        (true, false) => start.to_owned(),
+        (false, true) => raise,
+        (true, true) => format!("{start}; then {raise}"),
+    };
+    let (title, command) = (slices.of.title(), slices.of.command());
+    let replicas = figures::count(there.min(allowed) as u64, "replica", "replicas");
+    let what =
+        format!("the {title} should have {copies} copies, but the cluster has only {replicas}");
+    Some(Problem::of(what).act(format!("{more}; or require no number: {command} all")))
 }
 
 /// The rule of HDFS needs two racks.
