@@ -194,6 +194,14 @@ impl State {
                 now_us,
             }),
             Asked::Settings(_) => Body::Settings(read::settings(at).map_err(store_failed)?),
+            // The primaries in the state are nodes of the source.
+            Asked::Shards(_) => {
+                let map = state::shards::map(snapshot).map_err(store_failed)?;
+                Body::Shards(Box::new(v1::ShardList {
+                    map: Some(map.unwrap_or_else(v1::ShardMap::undivided)),
+                    primaries: Vec::new(),
+                }))
+            }
             Asked::Pins(request) => Body::Pins(read::pins(snapshot, None, request)?),
             Asked::Space(request) => {
                 let space = read::space(snapshot, request).map_err(store_failed)?;

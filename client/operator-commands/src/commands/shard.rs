@@ -1,6 +1,7 @@
 //! `dfsctl shard`: shows and changes how the paths of the tree are divided among materializers.
 mod copies;
 
+use crate::status::gather::patiently;
 use clap::Subcommand;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use dfs_cli::address::{escape, unescape};
@@ -11,6 +12,7 @@ use dfs_cli::json::put_bytes;
 use dfs_cli::output::{Column, Item};
 use dfs_cli::quote;
 use dfs_fs::{Address, Code, Committed, Fs, Refusal, When};
+use dfs_rpc::roles::Connector;
 use dfs_wire::v1::change_shards::Change;
 use dfs_wire::{CONTROL_SHARD, v1};
 use serde_json::json;
@@ -232,9 +234,10 @@ async fn list(call: &Call, fs: &Fs) -> Outcome {
     let seen = fs.shards().await?;
     let (all, lsn) = (&seen.value, seen.lsn);
     let map = all.map.clone().unwrap_or_default();
+    let live = Box::pin(live_nodes(call)).await;
     let mut list = call.output.list("ShardList", COLUMNS.to_vec());
     for place in 0..map.shards.len() {
-        list.push(lsn, item(all, &map, place))?;
+        list.push(lsn, item(all, &map, place, live.as_deref()))?;
     }
     list.end(lsn, false)
 }
@@ -271,7 +274,8 @@ async fn get(call: &Call, fs: &Fs, typed: &OsStr) -> Outcome {
         );
         return Err(Failure::new(Exit::NotFound, what, why, advice));
     };
-    let (mut item, mut columns) = (item(all, &map, place), COLUMNS.to_vec());
+    let live = Box::pin(live_nodes(call)).await;
+    let (mut item, mut columns) = (item(all, &map, place, live.as_deref()), COLUMNS.to_vec());
     columns.push(Column::text("AUTOMATIC SPLITS"));
     item.cells.push(match map.split_per_s {
         0 => "off".to_owned(),
@@ -280,16 +284,31 @@ async fn get(call: &Call, fs: &Fs, typed: &OsStr) -> Outcome {
     call.output.shown("Shard", lsn, item, &columns)
 }
 
-fn item(all: &v1::ShardList, map: &v1::ShardMap, place: usize) -> Item {
+/// Returns the nodes that the leading sequencer hears, if it knows them. The list of shards names the last primary of the
+/// cluster until another one has taken over.
+async fn live_nodes(call: &Call) -> Option<Vec<u64>> {
+    let connector = call.connections.connector().await.ok()?;
+    let asked = async { connector.sequencer().await?.status().await };
+    let status = patiently(&call.env, "the sequencer", asked).await.ok();
+    let status = status.filter(|it| it.is_of_leader() && !it.awaits_members)?;
+    let members = status.members?.members.into_iter();
+    let live = members.filter(|it| !it.gone && !it.removed);
+    Some(live.map(|it| it.node_id).collect())
+}
+
+fn item(all: &v1::ShardList, map: &v1::ShardMap, place: usize, live: Option<&[u64]>) -> Item {
     let path_of = |shard: &v1::Shard| [&b"/"[..], &shard.first_path[..]].concat();
     let shard = &map.shards[place];
     let (from, before) = (path_of(shard), map.shards.get(place + 1).map(path_of));
     let own = all.primary(shard.id);
     let primary = own.or(all.primary(CONTROL_SHARD));
+    let is_live = primary
+        .zip(live)
+        .map(|(it, live)| live.contains(&it.node_id));
     let mut json = json!({
         "shard": shard.id, "before": null, "node_id": primary.map(|it| it.node_id),
         "address": primary.map(|it| &it.address), "term": own.map(|it| it.term), "has_own_primary": own.is_some(),
-        "automatic": shard.is_automatic, "split_per_s": map.split_per_s,
+        "automatic": shard.is_automatic, "split_per_s": map.split_per_s, "live": is_live,
     });
     put_bytes(&mut json, "from", &from);
     if let Some(before) = &before {
@@ -300,18 +319,49 @@ fn item(all: &v1::ShardList, map: &v1::ShardMap, place: usize) -> Item {
         (_, true) => "automatically",
         (_, false) => "by hand",
     };
+    let away = if is_live == Some(false) {
+        " (away)"
+    } else {
+        ""
+    };
     let cells = vec![
         shard.id.to_string(),
         quote::shown(&from),
         before.map_or("-".to_owned(), |path| quote::shown(&path)),
-        own.map_or("that of shard 0".to_owned(), |it| {
-            format!("node/{}", it.node_id)
-        }),
+        match (own, primary) {
+            (Some(own), _) => format!("node/{}{away}", own.node_id),
+            (None, Some(_)) => format!("that of shard 0{away}"),
+            (None, None) => "-".to_owned(),
+        },
         split.to_owned(),
     ];
     Item {
         json,
         name: shard.id.to_string().into_bytes(),
         cells,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{item, v1};
+
+    #[test]
+    fn a_primary_that_the_sequencer_does_not_hear_is_marked() {
+        let (mut all, map) = (v1::ShardList::default(), v1::ShardMap::undivided());
+        assert_eq!(item(&all, &map, 0, Some(&[4])).cells[3], "-");
+        all.primaries.push(v1::ShardPrimary {
+            node_id: 4,
+            ..v1::ShardPrimary::default()
+        });
+        for (nodes, cell, live) in [
+            (Some(&[4][..]), "node/4", Some(true)),
+            (Some(&[5][..]), "node/4 (away)", Some(false)),
+            (None, "node/4", None),
+        ] {
+            let shown = item(&all, &map, 0, nodes);
+            assert_eq!(shown.cells[3], cell);
+            assert_eq!(shown.json["live"].as_bool(), live);
+        }
     }
 }

@@ -2,6 +2,7 @@
 mod archives;
 mod extents;
 mod last_changes;
+mod members;
 mod obstacles;
 mod secured;
 mod set_back;
@@ -101,19 +102,6 @@ fn assert_changes_ignore_the_bound(mirror: &System, before: u64) {
         let said = mirror.run(line.split(' ')).stderr;
         assert!(said.contains("it is a mirror"), "{change}: {said}");
     }
-}
-
-/// The sequencer's figure also decides about the alert `DfsReplicaLag`.
-#[test]
-fn a_materializer_of_a_mirror_catches_up_with_its_journal() {
-    let (_source, mirror) = pair();
-    let name = until("had the materializer folded the journal", || {
-        let listed = mirror.json("node list");
-        let mut items = listed["items"].as_array()?.iter();
-        let found = items.find(|it| it["state"] == "active" && it["applied"].as_u64() > Some(0))?;
-        (found["lag"] == 0).then(|| found["name"].as_str().expect("a name").to_owned())
-    });
-    ok(&mirror, &format!("node wait {name} --for caught-up"));
 }
 
 #[test]

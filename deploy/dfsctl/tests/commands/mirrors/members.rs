@@ -1,0 +1,25 @@
+//! Tests what a mirror reports about its materializers and shards.
+use super::{follows, ok, pair};
+use crate::system::{lsn, until};
+
+/// The sequencer's figure also decides about the alert `DfsReplicaLag`.
+#[test]
+fn a_materializer_of_a_mirror_catches_up_with_its_journal() {
+    let (source, mirror) = pair();
+    let name = until("had the materializer folded the journal", || {
+        let listed = mirror.json("node list");
+        let mut items = listed["items"].as_array()?.iter();
+        let found = items.find(|it| it["state"] == "active" && it["applied"].as_u64() > Some(0))?;
+        (found["lag"] == 0).then(|| found["name"].as_str().expect("a name").to_owned())
+    });
+    ok(&mirror, &format!("node wait {name} --for caught-up"));
+
+    follows(&mirror, lsn(&ok(&source, "shard split /m")));
+    assert_eq!(source.json("shard list")["items"][1]["live"], true);
+    let shard = &mirror.json("shard list")["items"][1];
+    assert!(
+        shard["from"] == "/m" && shard["node_id"].is_null(),
+        "{shard}"
+    );
+    mirror.refused(11, ["shard", "merge", "1"]);
+}
