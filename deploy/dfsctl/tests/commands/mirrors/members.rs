@@ -22,4 +22,14 @@ fn a_materializer_of_a_mirror_catches_up_with_its_journal() {
         "{shard}"
     );
     mirror.refused(11, ["shard", "merge", "1"]);
+
+    let warns = || {
+        let tried = mirror.run("repl promote west --force --dry-run".split(' '));
+        assert_eq!(tried.code, 0, "{}", tried.stderr);
+        tried.stderr.contains("runs 1 materializer, but")
+    };
+    assert!(!warns());
+    ok(&source, "config set shard_replicas 2");
+    follows(&mirror, lsn(&ok(&source, "mkdir /later")));
+    assert!(warns());
 }

@@ -178,7 +178,7 @@ async fn check_source_silent(call: &Call, own: &Cluster, name: &str) -> Outcome 
 }
 
 /// Returns the report of the materializer that is furthest. One that was just started has to load its state first.
-/// Warns if files of that state may be unreadable, or have less redundancy.
+/// Warns if files of that state may be unreadable, or if they or the tree have less redundancy.
 async fn loaded(call: &Call, own: &Cluster) -> Outcome<v1::MirrorReport> {
     own.fs.digest(None).await?;
     let status = Box::pin(own.fs.status()).await?;
@@ -193,8 +193,26 @@ async fn loaded(call: &Call, own: &Cluster) -> Outcome<v1::MirrorReport> {
              do: add log units, and then check it: dfsctl config get replication",
         );
     }
+    if let Some(warning) = Box::pin(too_few_materializers(own, &status)).await {
+        call.messages.note(&warning);
+    }
     let report = shown::reports(&status).max_by_key(|report| report.lsn);
     Ok(report.cloned().unwrap_or_default())
+}
+
+/// A failed read only omits the warning, because it must not prevent a promotion.
+async fn too_few_materializers(own: &Cluster, status: &Status) -> Option<String> {
+    let mut settings = own.fs.settings(When::Head).await.ok()?.value.into_iter();
+    let setting = settings.find(|it| it.setting == v1::Setting::ShardReplicas as u32)?;
+    let running = status.materializers.iter().filter(|(it, _)| !it.gone);
+    let (running, wanted) = (running.count() as u64, setting.value);
+    (running < wanted).then(|| {
+        format!(
+            "warning: the mirror runs {}, but the setting shard_replicas of its source is {wanted}\n  \
+             do: start more, before or after the promotion: dfsctl serve materializer --config FILE",
+            figures::count(running, "materializer", "materializers")
+        )
+    })
 }
 
 /// LOG-M2: a cluster that has no copy of its source yet continues its own log.
