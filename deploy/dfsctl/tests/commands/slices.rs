@@ -36,6 +36,12 @@ fn divided() -> Host {
         let notes = system.run(["shard", "copies", "2", "--dry-run"]).stderr;
         notes.contains("config set shard_replicas 3").then_some(())
     });
+    until("the list of members marks both spares", || {
+        let (listed, text) = (system.json("node list"), system.steps("node list"));
+        let items = listed["items"].as_array()?.iter();
+        let spares = items.filter(|it| it["spare"] == true && it["state"] == "active");
+        (spares.count() == 2 && text.matches(" spare ").count() == 2).then_some(())
+    });
     assert!(host.status().get("slices").is_none());
     system.steps("config set shard_replicas 3; shard copies 2 --wait --deadline 1m");
     until("each materializer has only a share", || {

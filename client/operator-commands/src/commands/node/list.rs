@@ -1,8 +1,9 @@
 //! `dfsctl node list` and `dfsctl node get`: show the members of a cluster.
 use super::asked::Group;
 use super::named::Named;
-use super::row::{Row, columns, rows, with_losses};
-use crate::status::losses;
+use super::row::{Row, columns, rows, with_losses, with_spares};
+use crate::status::gather::gather;
+use crate::status::{losses, spares};
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
@@ -16,9 +17,10 @@ pub(super) async fn list(call: &Call) -> Outcome {
     let group = Group::find(call).await?;
     let status = group.status().await?;
     let losses = losses_of(&group, &status).await;
+    let spares = spares_of(&group, &status).await;
     let (wide, lsn) = (call.output.is_wide(), status.next_lsn.saturating_sub(1));
     let mut list = call.output.list("NodeList", columns(wide));
-    for row in with_losses(rows(&status), &losses) {
+    for row in with_losses(with_spares(rows(&status), &spares), &losses) {
         list.push(lsn, row.item(wide))?;
     }
     list.end(lsn, false)
@@ -32,10 +34,22 @@ async fn losses_of(group: &Group<'_>, status: &v1::GroupStatus) -> BTreeMap<u64,
     }
 }
 
+/// Asks the members only if there may be a spare, because one that hangs delays the answer.
+async fn spares_of(group: &Group<'_>, status: &v1::GroupStatus) -> Vec<u64> {
+    let is_outside = |it: &v1::Member| it.is_materializer() && !it.gone && it.replica_of.is_empty();
+    let may_have_spare = |all: &v1::Members| !all.is_mirror && all.members.iter().any(is_outside);
+    if !status.is_of_leader() || !status.members.as_ref().is_some_and(may_have_spare) {
+        return Vec::new();
+    }
+    let seen = Box::pin(gather(&group.call.env, &group.connector)).await;
+    seen.map(|seen| spares::all(&seen)).unwrap_or_default()
+}
+
 pub(super) async fn get(call: &Call, name: &Named) -> Outcome {
     let group = Group::find(call).await?;
     let status = group.status().await?;
     let row = vec![one(call, &status, name).await?];
+    let row = with_spares(row, &spares_of(&group, &status).await);
     let row = with_losses(row, &losses_of(&group, &status).await).remove(0);
     let lsn = status.next_lsn.saturating_sub(1);
     call.output

@@ -17,6 +17,8 @@ pub(super) enum State {
     Learner,
     /// A materializer.
     Active,
+    /// A materializer for which the replica set has no room.
+    Spare,
     /// A process that waits to be added to the sequencers.
     Outside,
     Unit {
@@ -32,6 +34,7 @@ impl State {
             State::Voter => "voter",
             State::Learner => "learner",
             State::Active => "active",
+            State::Spare => "spare",
             State::Outside => "outside",
             State::Unit { word, .. } => word,
         }
@@ -150,9 +153,12 @@ impl Row {
             ]);
         }
         cells.push(self.directory.clone());
+        // Scripts know every materializer as active.
+        let is_spare = self.state == State::Spare;
+        let state = if is_spare { State::Active } else { self.state };
         Item {
             json: json!({
-                "name": self.name.to_string(), "state": self.state.word(), "live": self.live,
+                "name": self.name.to_string(), "state": state.word(), "live": self.live, "spare": is_spare,
                 "node_id": self.node_id, "address": self.address, "rack": self.rack, "directory": self.directory,
                 "applied": self.applied, "matched": self.matched, "lag": self.lag,
                 "last_copy_stripes": self.alone.0, "last_copy_extents": self.last_extents(),
@@ -204,6 +210,16 @@ pub(super) fn with_losses(mut rows: Vec<Row>, losses: &BTreeMap<u64, v1::Loss>) 
     for row in &mut rows {
         if let Named::Unit(unit) = row.name {
             row.loss = losses.get(&unit).cloned();
+        }
+    }
+    rows
+}
+
+/// Marks the materializers of these nodes as spares.
+pub(super) fn with_spares(mut rows: Vec<Row>, spares: &[u64]) -> Vec<Row> {
+    for row in &mut rows {
+        if row.state == State::Active && spares.contains(&row.node_id) {
+            row.state = State::Spare;
         }
     }
     rows
