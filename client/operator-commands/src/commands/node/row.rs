@@ -94,12 +94,13 @@ pub(super) fn columns(wide: bool) -> Vec<Column> {
 }
 
 impl Row {
-    /// Returns whether it is a materializer whose address another process has by now.
+    /// Returns whether it is a materializer or a log unit whose address another process has by now.
     pub(super) fn has_successor(&self, status: &v1::GroupStatus) -> bool {
-        let (Named::Materializer(id), Some(all)) = (&self.name, &status.members) else {
+        let (Named::Materializer(_) | Named::Unit(_), Some(all)) = (&self.name, &status.members)
+        else {
             return false;
         };
-        let own = all.members.iter().find(|it| it.node_id == *id);
+        let own = all.members.iter().find(|it| it.node_id == self.node_id);
         own.is_some_and(|own| all.successor(own).is_some())
     }
 

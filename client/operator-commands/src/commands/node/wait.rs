@@ -322,7 +322,15 @@ mod tests {
             applied_lsn: node_id,
             ..v1::Member::default()
         };
+        let unit = |node_id, live| v1::UnitRef {
+            unit_id: node_id + 10,
+            node_id,
+            live,
+            address: "host:1".into(),
+            ..v1::UnitRef::default()
+        };
         let members = v1::Members {
+            units: vec![unit(4, false), unit(7, true)],
             members: vec![member(4, true), member(7, false)],
             ..v1::Members::default()
         };
@@ -334,6 +342,8 @@ mod tests {
         };
         let is_caught_up = |name| waiting(name, What::CaughtUp).hears(status.clone());
         assert!(is_caught_up("host:1") && !is_caught_up("materializer/4"));
+        let is_live = |name| waiting(name, What::Live).hears(status.clone());
+        assert!(is_live("host:1") && !is_live("unit/14"));
     }
 
     #[test]
