@@ -126,7 +126,21 @@ async fn set(call: &Call, path: &OsStr, quota: v1::QuotaChange) -> Outcome {
         more,
         fields,
         lsn,
-    })
+    })?;
+    let mut limits = quota.bytes_max.into_iter().chain(quota.entries_max);
+    if limits.any(|it| it != NO_LIMIT) && is_divided(&place).await {
+        call.messages.note(
+            "this directory is divided between shards, so with a quota all changes below it go through the primary of the cluster; see deploy/docs/shards.md",
+        );
+    }
+    Ok(())
+}
+
+/// Returns false if the shards cannot be read, because the quota is already set.
+async fn is_divided(place: &ResolvedAddress) -> bool {
+    let listed = Box::pin(place.fs.shards()).await;
+    let map = listed.ok().and_then(|it| it.value.map);
+    map.is_some_and(|map| map.covering(place.at.path()).only().is_none())
 }
 
 /// Returns text such as `bytes 5 B of 1.0 GiB, entries 2 of 1,000`.
