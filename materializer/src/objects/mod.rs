@@ -26,13 +26,23 @@ pub(crate) use reads::{read, read_by, reads_few_rows};
 
 use crate::state::totals::{info_in, lock_in};
 use crate::state::values::EntryValue;
-use dfs_wire::objects::INFO;
+use bytes::Bytes;
+use dfs_wire::objects::{INFO, INFO_BYTES_MAX};
 use dfs_wire::v1;
 use prost::Message;
 
 /// Returns what the writer of an object has stored with it.
 pub(crate) fn info_of(entry: &EntryValue) -> Option<v1::ObjectInfo> {
     info_in(&entry.xattrs)
+}
+
+/// Returns the attribute that stores this information, or the reason why it cannot be stored.
+pub(crate) fn info_xattr(info: &v1::ObjectInfo) -> Result<v1::Xattr, String> {
+    let (name, value) = (Bytes::from_static(INFO), Bytes::from(info.encode_to_vec()));
+    match value.len() > INFO_BYTES_MAX {
+        true => Err(format!("its metadata has more than {INFO_BYTES_MAX} bytes")),
+        false => Ok(v1::Xattr { name, value }),
+    }
 }
 
 /// Returns true for a directory that was only made for the keys below it.

@@ -1,14 +1,11 @@
 //! Gives the entry of a stream's step what S3 knows about it in the other cluster (FOLD-V2).
 use super::Plan;
-use crate::objects::info_of;
+use crate::objects::{info_of, info_xattr};
 use crate::plan::Unplanned;
 use crate::plan::draft::RecordDraft;
 use crate::state::walk::Names;
-use bytes::Bytes;
-use dfs_wire::objects::{INFO, INFO_BYTES_MAX};
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Code, Refusal, v1};
-use prost::Message;
 
 fn invalid(why: impl Into<String>) -> Unplanned {
     Refusal::new(Code::Invalid, "the object in a step of a stream", why).into()
@@ -27,12 +24,14 @@ pub(super) fn set(
         Kind::Spliced(m) if (m.parent, &m.name) == (parent, &name) => Some(m.inode),
         _ => None,
     });
-    let (inode, had) = match (written, plan.planning.entry(0, parent, &name)?) {
-        (Some(inode), _) => (inode, None),
-        (None, Some(row)) if row.value.inode == draft.done.inode => {
+    let (inode, had) = match written {
+        Some(inode) => (inode, None),
+        None => {
+            let found = plan.planning.entry(0, parent, &name)?;
+            let own = found.filter(|row| row.value.inode == draft.done.inode);
+            let row = own.ok_or_else(|| invalid("it is for another entry"))?;
             (row.value.inode, info_of(&row.value))
         }
-        (None, _) => return Err(invalid("it is for another entry")),
     };
     let sent = object.info.clone().unwrap_or_default();
     // FOLD-Q8: a lock protects all but the tags.
@@ -43,20 +42,16 @@ pub(super) fn set(
         },
         None => v1::ObjectInfo { lock: None, ..sent },
     };
-    if info.encoded_len() > INFO_BYTES_MAX {
-        let why = format!("its metadata has more than {INFO_BYTES_MAX} bytes");
-        return Err(invalid(why));
-    }
+    let xattr = info_xattr(&info).map_err(invalid)?;
     let mut change = v1::XattrSet {
         parent,
         name,
         inode,
         ..v1::XattrSet::default()
     };
-    let (name, value) = (Bytes::from_static(INFO), Bytes::from(info.encode_to_vec()));
-    match value.is_empty() {
-        true => change.removed.push(name),
-        false => change.set.push(v1::Xattr { name, value }),
+    match xattr.value.is_empty() {
+        true => change.removed.push(xattr.name),
+        false => change.set.push(xattr),
     }
     draft.push(Kind::XattrSet(change));
     Ok(())

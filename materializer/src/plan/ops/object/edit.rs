@@ -13,10 +13,9 @@ use crate::state::values::EntryValue;
 use crate::state::walk::Located;
 use crate::view::Keyspace;
 use bytes::Bytes;
-use dfs_wire::objects::{INFO, INFO_BYTES_MAX, ObjectDone};
+use dfs_wire::objects::ObjectDone;
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Code, v1};
-use prost::Message;
 use std::collections::BTreeMap;
 
 const GROUP_BITS: u32 = 0o070;
@@ -219,18 +218,13 @@ impl<'e, 'p> Edit<'e, 'p> {
 
     /// Must follow all other mutations of the entry, because they end its information.
     pub(super) fn set_info(&mut self, spot: &Spot, info: &v1::ObjectInfo) -> Result<(), Unplanned> {
-        let value = Bytes::from(info.encode_to_vec());
-        if value.len() > INFO_BYTES_MAX {
-            let why = format!("its metadata has more than {INFO_BYTES_MAX} bytes");
-            return Err(self.refuse(Code::Invalid, why));
-        }
-        let name = Bytes::from_static(INFO);
+        let xattr = objects::info_xattr(info).map_err(|why| self.refuse(Code::Invalid, why))?;
         self.draft.push(Kind::XattrSet(v1::XattrSet {
             tree: self.bucket.tree(),
             parent: spot.parent,
             name: spot.name.clone(),
             inode: spot.inode(),
-            set: vec![v1::Xattr { name, value }],
+            set: vec![xattr],
             removed: Vec::new(),
         }));
         Ok(())
