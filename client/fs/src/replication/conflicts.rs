@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use dfs_wire::v1::StreamPlace;
 
 use super::backlog::Change;
+use super::nodes::shown_in;
 use super::{Side, Stream, StreamConflict};
 use crate::address::Address;
 
@@ -61,11 +62,7 @@ impl Stream {
     /// last name.
     async fn shown_path(&mut self, side: Side, place: &StreamPlace, lsn: u64) -> String {
         let directory = Box::pin(self.path_at(side, place.parent, lsn)).await;
-        let shown = match directory.and_then(|it| it.join(&place.name).ok()) {
-            Some(path) => path.to_string(),
-            None => format!(".../{}", String::from_utf8_lossy(&place.name)),
-        };
-        shown.replace('@', "@@")
+        shown_in(directory, &place.name).replace('@', "@@")
     }
 
     /// Returns the path of a directory at an LSN that was read. The rows may have later names, so this asks the cluster.

@@ -14,7 +14,7 @@ use super::conflicts::Loser;
 use super::end::{Lookup, address};
 use super::names::{Decision, Placing};
 use super::nodes::{Node, empty_row};
-use super::objects::{object_of, with_joined_object};
+use super::objects::{joined, object_of, with_joined_object};
 use super::rights::{clearing, closing, lends_more, reopens};
 use super::transfer::bytes_in;
 use super::write::{Action, Write};
@@ -37,7 +37,7 @@ pub(super) struct Version {
     pub(super) lsn: u64,
     pub(super) entry: Entry,
     /// Sent with the bytes. `None` if S3 knows nothing about the entry.
-    object: Option<Box<v1::ObjectInfo>>,
+    object: Option<v1::ObjectInfo>,
 }
 
 impl Version {
@@ -49,10 +49,6 @@ impl Version {
             default_acl: self.entry.default_acl.clone(),
             xattrs: self.entry.xattrs.clone(),
         }
-    }
-
-    fn object(&self) -> Option<v1::ObjectInfo> {
-        self.object.as_deref().cloned()
     }
 
     fn attr(&self) -> v1::Attr {
@@ -85,7 +81,7 @@ impl Decision<'_> {
             at,
             lsn,
             entry,
-            object: object.map(Box::new),
+            object,
         }))
     }
 
@@ -134,7 +130,7 @@ impl Decision<'_> {
         };
         Write {
             access: Some(version.access(&to)),
-            object: version.object(),
+            object: version.object.clone(),
             action: Action::Make {
                 attr: version.attr(),
                 version: Box::new(version),
@@ -177,7 +173,7 @@ impl Decision<'_> {
             ..change.parts
         };
         let later = Box::pin(self.changed_later(own, partner, change)).await?;
-        let has_new_bytes = theirs.sent_bytes_lsn > partner.row.bytes_lsn;
+        let has_new_bytes = partner.has_new_bytes();
         let mut parts = Parts {
             names: false,
             bytes: asked.bytes && !(later.bytes && has_new_bytes),
@@ -346,8 +342,11 @@ impl Decision<'_> {
         if let Some(write) = closing(winner, loser) {
             return Ok(Some(write));
         }
-        if (is_copy || winner.is_directory())
-            && let Some(write) = self.object_for_winner(winner, loser)
+        // Other files get the object of the winner with its bytes.
+        let is_equal = is_copy || winner.is_directory();
+        let object = is_equal.then(|| joined(winner, loser)).flatten();
+        if let Some(object) = &object
+            && let Some(write) = self.object_for_winner(winner, object)
         {
             return Ok(Some(write));
         }
@@ -370,17 +369,17 @@ impl Decision<'_> {
             let write = self.creation_over(loser, place, winner.clone(), version);
             return Ok(Some(Write { completes, ..write }));
         }
-        let joined = |node: &Node, partner: &Node| StreamRow {
+        let paired = |node: &Node, partner: &Node| StreamRow {
             partner: partner.inode(),
             bytes_lsn: self.end(node.side).seen_lsn(),
             ..node.row.clone()
         };
-        let rows = vec![joined(winner, loser), joined(loser, winner)];
+        let rows = vec![paired(winner, loser), paired(loser, winner)];
         let write = Box::pin(self.fill(loser, version, parts, &[])).await?;
         Ok(write.map(|write| Write {
             rows,
             completes,
-            ..with_joined_object(write, winner, loser)
+            ..with_joined_object(write, loser, object)
         }))
     }
 
@@ -399,11 +398,6 @@ impl Decision<'_> {
         let (had, mut attr) = (old.attr(), version.attr());
         let sets_access = parts.access && !old.entry.has_permissions_of(&version.entry);
         let sets_xattrs = parts.xattrs && old.entry.xattrs != version.entry.xattrs;
-        let source = |is_sent| if is_sent { &version } else { &old };
-        let mut access = (sets_access || sets_xattrs).then(|| v1::StreamAccess {
-            xattrs: source(sets_xattrs).entry.xattrs.clone(),
-            ..source(sets_access).access(place)
-        });
         if !sets_access {
             attr = v1::Attr {
                 mtime_ns: attr.mtime_ns,
@@ -414,7 +408,15 @@ impl Decision<'_> {
             attr.mtime_ns = had.mtime_ns;
         }
         let sends_bytes = parts.bytes && version.entry.is_file();
-        let object = version.object().filter(|_| sends_bytes);
+        let object = version.object.as_ref().filter(|_| sends_bytes).cloned();
+        let sets_attr = sets_access || attr != had;
+        // Extended attributes alone are sent without the ACLs that were read, which may be outdated.
+        let needs_access = sets_access || (sets_xattrs && (sends_bytes || sets_attr));
+        let source = |is_sent| if is_sent { &version } else { &old };
+        let access = needs_access.then(|| v1::StreamAccess {
+            xattrs: source(sets_xattrs).entry.xattrs.clone(),
+            ..source(sets_access).access(place)
+        });
         let action = if sends_bytes {
             let ranges = ranges_to_send(written, old.entry.size, version.entry.size);
             Action::Fill {
@@ -422,13 +424,12 @@ impl Decision<'_> {
                 ranges: ranges.filter(|_| access.is_none()),
                 version: Box::new(version),
             }
-        } else if sets_access || attr != had {
+        } else if sets_attr {
             Action::Set {
                 access: sets_access.then_some(attr),
                 mtime_ns: (attr.mtime_ns != had.mtime_ns).then_some(attr.mtime_ns),
             }
         } else if sets_xattrs {
-            access = None; // its ACLs are those that were read, and may be outdated
             let (set, had) = (version.entry.xattrs, old.entry.xattrs.into_iter());
             let is_removed = |name: &_| set.iter().all(|it| it.name != *name);
             let remove = had.map(|it| it.name).filter(is_removed).collect();

@@ -98,7 +98,7 @@ impl<'a> Decision<'a> {
         }
         let own = self.node(side, change.inode).await?;
         if !is_sent {
-            return Ok(passed(own, change, side));
+            return Ok(passed(&own, change, side));
         }
         let mut partner = self.partner(side, change.inode).await?;
         // The run may have emptied a directory by then. If it has not, the cluster refuses the removal.
@@ -112,18 +112,20 @@ impl<'a> Decision<'a> {
         {
             return Ok(write);
         }
-        let write = match partner {
+        if let Some(partner) = &partner
+            && let Some(write) = Box::pin(self.names(&own, partner, change)).await?
+        {
+            return Ok(write);
+        }
+        let write = match &partner {
             None => Box::pin(self.bring(&own, change)).await?,
-            Some(partner) => match Box::pin(self.names(&own, &partner, change)).await? {
-                None => {
-                    let write = Box::pin(self.contents(&own, &partner, change)).await?;
-                    let write = write.unwrap_or_else(|| passed(own.clone(), change, side.other()));
-                    Some(self.with_object(write, &own, &partner, change))
-                }
-                write => write,
-            },
+            Some(partner) => Box::pin(self.contents(&own, partner, change)).await?,
         };
-        Ok(write.unwrap_or_else(|| passed(own, change, side.other())))
+        let write = write.unwrap_or_else(|| passed(&own, change, side.other()));
+        Ok(match &partner {
+            None => write,
+            Some(partner) => self.with_object(write, &own, partner, change),
+        })
     }
 
     /// Returns the write for a change without parts, such as new tags. It does not bring a removed entry back.
@@ -366,8 +368,8 @@ fn removals_from(directory: u64, changes: &[Change]) -> u64 {
 }
 
 /// Passes a change without effect. `side` notes the row of its entry.
-fn passed(own: Node, change: &Change, side: Side) -> Write {
-    let mut row = own.row;
+fn passed(own: &Node, change: &Change, side: Side) -> Write {
+    let mut row = own.row.clone();
     if change.parts.bytes && row.bytes_lsn < change.lsn() {
         row.bytes_lsn = 0;
     }

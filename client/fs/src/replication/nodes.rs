@@ -11,9 +11,11 @@ use futures::future::{try_join, try_join_all};
 use parking_lot::Mutex;
 
 use super::backlog::Waiting;
+use super::changes::FIRST_COPY_US;
 use super::end::{End, Reader, place_of};
 use super::names::Decision;
 use super::{Side, Stream};
+use crate::address::Address;
 use crate::entry::Entry;
 
 /// The inodes whose rows a stream remembers. It then forgets all of them, and reads them again.
@@ -91,6 +93,16 @@ impl Node {
         self.entry.as_ref().is_some_and(Entry::is_directory)
     }
 
+    /// Returns whether a write waits whose bytes its partner does not have.
+    pub(super) fn has_new_bytes(&self) -> bool {
+        self.waiting.sent_bytes_lsn > self.row.bytes_lsn
+    }
+
+    /// Returns whether a change of one of its parts waits that was made after the stream was created.
+    pub(super) fn is_newer_than_first_copy(&self) -> bool {
+        self.waiting.latest_us > Some(FIRST_COPY_US)
+    }
+
     /// Returns its row after it has lost one name, or got one, or both.
     pub(super) fn row_after(
         &self,
@@ -101,6 +113,14 @@ impl Node {
         row.places.retain(|it| Some(it) != from && Some(it) != to);
         row.places.extend(to.cloned());
         row
+    }
+}
+
+/// Returns the path of a name in a directory, or `.../NAME` without one.
+pub(super) fn shown_in(directory: Option<Address>, name: &[u8]) -> String {
+    match directory.and_then(|it| it.join(name).ok()) {
+        Some(path) => path.to_string(),
+        None => format!(".../{}", String::from_utf8_lossy(name)),
     }
 }
 
@@ -174,13 +194,19 @@ impl Stream {
         let mut what = refusal.get().what.clone();
         for inode in directories {
             if let Some(path) = self.path_of(side, inode).await {
+                let path = path.to_string();
                 what = what.replace(&format!("inode {inode}:"), path.trim_end_matches('/'));
             }
         }
         refusal.naming(what)
     }
 
-    pub(super) async fn path_of(&self, side: Side, mut inode: u64) -> Option<String> {
+    /// Returns the path of a place for a refusal. If its directory is not known, only the last name is shown.
+    pub(super) async fn path_to(&self, side: Side, place: &StreamPlace) -> String {
+        shown_in(self.path_of(side, place.parent).await, &place.name)
+    }
+
+    async fn path_of(&self, side: Side, mut inode: u64) -> Option<Address> {
         let (end, mut names, mut seen) = (self.end(side), Vec::new(), BTreeSet::new());
         while inode != end.top_inode {
             let copies = self.copies(side, inode).await.ok()?;
@@ -192,10 +218,9 @@ impl Stream {
             names.push(place.name.clone());
             inode = place.parent;
         }
-        let path = names
+        names
             .iter()
-            .try_rfold(end.top.clone(), |path, name| path.join(name).ok());
-        Some(path?.to_string())
+            .try_rfold(end.top.clone(), |path, name| path.join(name).ok())
     }
 
     pub(super) async fn copies(&self, side: Side, inode: u64) -> Result<Copies, Refusal> {
@@ -247,10 +272,8 @@ impl Decision<'_> {
     }
 
     async fn too_many_names(&self, side: Side, place: &StreamPlace) -> Refusal {
-        let directory = self.stream.path_of(side, place.parent).await;
-        let directory = directory.as_deref().unwrap_or("...").trim_end_matches('/');
-        let name = String::from_utf8_lossy(&place.name);
-        let what = format!("cannot send {directory}/{name} of the {}", side.word());
+        let path = self.stream.path_to(side, place).await;
+        let what = format!("cannot send {path} of the {}", side.word());
         let why = format!("it has more than {NAMES_MAX} names in the directory of the stream");
         Refusal::new(Code::State, what, why)
             .advice("Replace some of its names by copies, and run the stream again")

@@ -5,7 +5,6 @@ use dfs_wire::v1::ObjectInfo;
 use prost::Message;
 
 use super::backlog::Change;
-use super::changes::FIRST_COPY_US;
 use super::names::Decision;
 use super::nodes::Node;
 use super::write::{Action, Write};
@@ -50,14 +49,14 @@ fn may_become_implied(directory: &Node, partner: &Node) -> bool {
 
 /// Returns the object for two entries with the same bytes that become one. Neither loses its ETag or its tags to an entry
 /// without them. Of two waiting changes of tags, the later one wins.
-fn joined(winner: &Node, loser: &Node) -> Option<ObjectInfo> {
+pub(super) fn joined(winner: &Node, loser: &Node) -> Option<ObjectInfo> {
     let (won, lost) = objects_of(winner, loser)?;
     let keeps_tags = match (winner.waiting.object_us, loser.waiting.object_us) {
         (None, None) => !won.tags.is_empty(),
         (of_winner, of_loser) => of_winner >= of_loser,
     };
     let tags = if keeps_tags { &won.tags } else { &lost.tags }.clone();
-    let is_first_copy = loser.waiting.latest_us <= Some(FIRST_COPY_US);
+    let is_first_copy = !loser.is_newer_than_first_copy();
     let may_be_implied = lost.is_implied || (is_first_copy && may_become_implied(loser, winner));
     let kept = if is_of_s3(&lost) && !is_of_s3(&won) {
         lost
@@ -115,14 +114,16 @@ impl Decision<'_> {
         partner: &Node,
         change: &Change,
     ) -> Write {
+        let theirs = partner.waiting;
+        self.attempt.has_rival |= theirs.object_us.is_some() || theirs.latest_us.is_some();
+        if !change.sets_object && !partner.is_directory() {
+            return write;
+        }
         let Some((mut sent, had)) = objects_of(own, partner) else {
             return write;
         };
-        let theirs = partner.waiting;
-        self.attempt.has_rival |= theirs.object_us.is_some() || theirs.latest_us.is_some();
         sent.is_implied &= had.is_implied || may_become_implied(partner, own);
-        let has_new_bytes =
-            !partner.is_directory() && theirs.sent_bytes_lsn > partner.row.bytes_lsn;
+        let has_new_bytes = !partner.is_directory() && partner.has_new_bytes();
         let is_overtaken = theirs.object_us.is_some() || has_new_bytes;
         let wanted = match change.sets_object && !is_overtaken {
             true if partner.is_directory() => sent,
@@ -135,10 +136,15 @@ impl Decision<'_> {
     }
 
     /// Returns the write that must come before a join of equal entries, if the winner is to get something of the loser.
-    pub(super) fn object_for_winner(&mut self, winner: &Node, loser: &Node) -> Option<Write> {
-        let (had, wanted) = (object_of(winner.entry.as_ref()?)?, joined(winner, loser)?);
+    pub(super) fn object_for_winner(
+        &mut self,
+        winner: &Node,
+        wanted: &ObjectInfo,
+    ) -> Option<Write> {
+        let had = object_of(winner.entry.as_ref()?)?;
         // A locked entry takes only the tags, so this is done once.
-        if wanted == had || !self.end(loser.side).sends() || self.attempt.has_given_object {
+        if *wanted == had || !self.end(winner.side.other()).sends() || self.attempt.has_given_object
+        {
             return None;
         }
         self.attempt.has_given_object = true;
@@ -146,14 +152,13 @@ impl Decision<'_> {
             completes: false,
             ..Write::note(winner.side, Vec::new())
         };
-        Some(giving(write, winner, &had, wanted))
+        Some(giving(write, winner, &had, wanted.clone()))
     }
 }
 
 /// Adds their common object to the write that makes one entry of two.
-pub(super) fn with_joined_object(write: Write, winner: &Node, loser: &Node) -> Write {
-    let had = loser.entry.as_ref().and_then(object_of);
-    match had.zip(joined(winner, loser)) {
+pub(super) fn with_joined_object(write: Write, loser: &Node, joined: Option<ObjectInfo>) -> Write {
+    match joined.and_then(|wanted| Some((object_of(loser.entry.as_ref()?)?, wanted))) {
         Some((had, wanted)) => giving(write, loser, &had, wanted),
         None => write,
     }

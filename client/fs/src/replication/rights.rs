@@ -3,7 +3,6 @@
 use dfs_wire::modes::SET_IDS;
 
 use super::backlog::Change;
-use super::changes::FIRST_COPY_US;
 use super::nodes::Node;
 use super::write::{Action, Write};
 use crate::entry::Entry;
@@ -33,10 +32,9 @@ pub(super) fn closing(winner: &Node, loser: &Node) -> Option<Write> {
 /// Returns whether two directories must not become one, because that could open one of them. For those of the first copy,
 /// their entries decide (`own_entries.rs`).
 pub(super) fn stay_apart(one: &Node, other: &Node) -> bool {
-    let is_new = |it: &Node| it.waiting.latest_us > Some(FIRST_COPY_US);
     let entries = one.entry.as_ref().zip(other.entry.as_ref());
-    is_new(one)
-        && is_new(other)
+    one.is_newer_than_first_copy()
+        && other.is_newer_than_first_copy()
         && entries.is_some_and(|(one, other)| {
             one.is_directory() && (one.may_hide_more_than(other) || other.may_hide_more_than(one))
         })

@@ -5,7 +5,7 @@
 
 use dfs_wire::{Code, Refusal};
 
-use super::end::End;
+use super::end::{End, place_of};
 use super::names::Decision;
 use super::nodes::Node;
 use super::obstacles::CONFLICT_MARK;
@@ -17,16 +17,14 @@ impl Decision<'_> {
         let end = self.end(taken.side);
         // A version from before this stream may have come on a path that the stream has replaced.
         if let Some(entry) = taken.entry.as_ref().filter(|it| it.lsn > end.created_lsn)
-            && let name = String::from_utf8_lossy(&entry.name)
-            && name.contains(CONFLICT_MARK)
+            && String::from_utf8_lossy(&entry.name).contains(CONFLICT_MARK)
             && let other = Box::pin(end.via_of(entry.lsn)).await?
             && is_second_path(self.via, end.peer_cluster, &other)
             && Box::pin(have_further_clusters(&self.stream.ends)).await?
         {
-            let directory = Box::pin(self.stream.path_of(taken.side, entry.parent)).await;
-            let directory = directory.as_deref().unwrap_or("...").trim_end_matches('/');
+            let path = Box::pin(self.stream.path_to(taken.side, &place_of(entry))).await;
             let why = format!(
-                "{directory}/{name} has reached the {} on two paths, as in a ring of streams, which would create \
+                "{path} has reached the {} on two paths, as in a ring of streams, which would create \
                  conflict copies without end",
                 taken.side.word()
             );
