@@ -169,6 +169,7 @@ struct Attempt {
     sends_present: bool,
     /// The winner of a join was sent the object of the loser.
     has_given_object: bool,
+    compared: Option<contents::Comparison>,
 }
 
 /// An open stream. After a refusal, or after a call was dropped, continue only with [`Stream::reopen`].

@@ -61,6 +61,31 @@ impl Version {
     }
 }
 
+/// The result of reading two files. A join may need several decisions, and reads them again only after a write.
+#[derive(Clone, Copy)]
+pub(super) struct Comparison {
+    files: [Written; 2],
+    is_equal: bool,
+}
+
+/// Identifies the bytes of a file while one change is delivered. Each write in that time joins the waiting changes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Written {
+    inode: u64,
+    lsn: u64,
+    mtime_ns: i64,
+}
+
+impl Written {
+    fn of(node: &Node, entry: &Entry) -> Written {
+        Written {
+            inode: entry.inode,
+            lsn: node.waiting.sent_bytes_lsn.max(node.waiting.kept_bytes_lsn),
+            mtime_ns: entry.mtime_ns,
+        }
+    }
+}
+
 impl Decision<'_> {
     async fn version_at(
         &self,
@@ -284,12 +309,19 @@ impl Decision<'_> {
             && (first.crc32c == 0 || second.crc32c == 0);
         // A run may drop its decisions, so this one is made alone.
         self.attempt.has_rival |= may_be_copy;
-        if may_be_copy
-            && !self.is_in_run
-            && let Some(one) = self.present_version(one).await?
+        if !may_be_copy || self.is_in_run {
+            return Ok(false);
+        }
+        let files = [Written::of(one, first), Written::of(other, second)];
+        if let Some(known) = self.attempt.compared.filter(|it| it.files == files) {
+            return Ok(known.is_equal);
+        }
+        if let Some(one) = self.present_version(one).await?
             && let Some(other) = self.present_version(other).await?
+            && let Some(is_equal) = Box::pin(self.compare_bytes(&one, &other)).await?
         {
-            return Ok(Box::pin(self.compare_bytes(&one, &other)).await? == Some(true));
+            self.attempt.compared = Some(Comparison { files, is_equal });
+            return Ok(is_equal);
         }
         Ok(false)
     }
