@@ -67,10 +67,9 @@ impl Seen {
             Some(_) => super::mirror::reports(&self.status).map(|it| it.lsn).max(),
             None => None,
         };
-        let applied_lsn = answer.map_or(member.applied_lsn, |it| it.applied_lsn);
         newest
             .unwrap_or(self.last_lsn())
-            .saturating_sub(applied_lsn)
+            .saturating_sub(applied_lsn(member, answer))
     }
 
     pub(crate) fn is_led(&self) -> bool {
@@ -97,6 +96,14 @@ impl Seen {
             .filter(|(unit, answer)| answer.is_err() && unit.may_hold_data());
         silent.map(|(unit, _)| unit.unit_id)
     }
+}
+
+/// Returns the last LSN that a materializer has applied. Without an answer, it is the one from its last heartbeat.
+pub(super) fn applied_lsn(
+    member: &v1::Member,
+    answer: Option<&v1::MaterializerStatusAnswer>,
+) -> u64 {
+    answer.map_or(member.applied_lsn, |it| it.applied_lsn)
 }
 
 /// Asks the sequencer, then all members that it lists.

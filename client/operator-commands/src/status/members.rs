@@ -1,4 +1,5 @@
 //! Shows every member by role: its state, its progress, and its free space.
+use super::gather::applied_lsn;
 use super::{Seen, unit_state};
 use dfs_cli::answering::directory_at;
 use dfs_cli::disks::{Disks, usable};
@@ -142,13 +143,11 @@ fn materializer(
             None => answer.role.clone(),
         },
     };
-    // If the member does not answer, uses the value from its last heartbeat.
-    let applied = answer.map_or(member.applied_lsn, |answer| answer.applied_lsn);
     Row {
         name: format!("materializer/{}", member.node_id),
         state,
         live: seen.is_led().then_some(!member.gone),
-        end: Some(applied),
+        end: Some(applied_lsn(member, answer)),
         lag: Some(seen.lag(member, answer)),
         address: member.address.clone(),
         ..Row::default()
