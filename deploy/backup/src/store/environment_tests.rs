@@ -1,10 +1,12 @@
 //! Uses buckets in child processes, because the library reads the environment of its process.
 //!
 //! All stores and sources of credentials point at `MOCK`, so no test asks a metadata address or a real cloud.
+use std::sync::Arc;
 use std::time::Duration;
 
 use dfs_env::{Env, given};
 use dfs_wire::Refusal;
+use object_store::memory::InMemory;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 use tokio::process::Command;
@@ -30,13 +32,32 @@ const ENDPOINTS: [(&str, &str); 11] = [
     ("IDENTITY_ENDPOINT", "http://MOCK"),
 ];
 
-/// Makes each kind of request, and prints its outcome. It does nothing unless `run` has started it.
+async fn refusals_of_all_requests(store: &Store) -> [Option<Refusal>; CALLS] {
+    [
+        store.get("a", None).await.err(),
+        store.size("a").await.err(),
+        store.create("a", Vec::new()).await.err(),
+        store.list("b").await.err(),
+        store.numbers("b").await.err(),
+        store.delete(vec!["a".to_owned()]).await.err(),
+    ]
+}
+
+/// Shows that the refusals in the other tests come from their environment. It is also the child process of `run`.
 #[tokio::test]
-async fn child() {
-    let Some(target) = given::text_variable(TARGET) else {
-        return;
-    };
-    let (env, target) = (Env::real(), target.parse::<Target>().unwrap());
+async fn all_requests_are_valid() {
+    if let Some(target) = given::text_variable(TARGET) {
+        return Box::pin(child(target.parse().unwrap())).await;
+    }
+    let objects = Arc::new(InMemory::new());
+    let store = Store::new(&Env::real(), "s3://bucket".parse().unwrap(), objects);
+    let refusals = refusals_of_all_requests(&store).await;
+    assert!(refusals.iter().all(Option::is_none), "{refusals:?}");
+}
+
+/// Makes each kind of request, and prints its outcome.
+async fn child(target: Target) {
+    let env = Env::real();
     let store = match Store::open(&env, &target, IfMissing::Refuse).await {
         Ok(store) => store,
         Err(refusal) => {
@@ -48,15 +69,7 @@ async fn child() {
     if let Some(file) = &token_file {
         std::fs::write(file, "hidden\n").unwrap();
     }
-    let outcomes: [Option<Refusal>; CALLS] = [
-        store.get("a", None).await.err(),
-        store.size("a").await.err(),
-        store.create("a", Vec::new()).await.err(),
-        store.list("a").await.err(),
-        store.numbers("a").await.err(),
-        store.delete(vec!["a".to_owned()]).await.err(),
-    ];
-    println!("{outcomes:?}");
+    println!("{:?}", refusals_of_all_requests(&store).await);
     if let Some(file) = &token_file {
         std::fs::write(file, "corrected").unwrap();
         println!("{:?}", store.size("a").await);
@@ -91,7 +104,11 @@ async fn run(scheme: &str, variables: &[(&str, &str)]) -> Outcome {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mock = listener.local_addr().unwrap().to_string();
     let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args(["--exact", "store::environment_tests::child", "--nocapture"]);
+    command.args([
+        "--exact",
+        "store::environment_tests::all_requests_are_valid",
+        "--nocapture",
+    ]);
     command.env_clear().kill_on_drop(true);
     command.env(TARGET, format!("{scheme}://bucket"));
     for &(name, value) in ENDPOINTS.as_slice().iter().chain(variables) {
