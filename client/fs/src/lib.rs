@@ -69,7 +69,7 @@
 //! - F20 The record that makes an entry or writes its bytes also sets what S3 knows about that version, so an ETag never
 //!   belongs to other bytes. A change of the object alone, such as new tags, sends its present state and conflicts with no
 //!   other part. It is left out if the partner has a later change of its object or its bytes, but it still ends the mark of
-//!   an implied directory. Such records always need an unchanged entry (F11), unless the object has only tags.
+//!   an implied directory. Such records always need an unchanged entry (F11).
 //!   A join keeps the ETag and the tags of the loser if the winner has none. It also keeps tags that were changed later.
 
 mod acting;

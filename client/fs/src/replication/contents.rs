@@ -68,7 +68,7 @@ pub(super) struct Comparison {
     is_equal: bool,
 }
 
-/// Identifies the bytes of a file while one change is delivered. Each write in that time joins the waiting changes.
+/// Identifies the bytes of a file while one change is delivered. A write by a user in that time changes `lsn`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Written {
     inode: u64,

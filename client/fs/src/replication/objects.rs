@@ -27,16 +27,6 @@ fn is_of_s3(object: &ObjectInfo) -> bool {
     !object.etag.is_empty() || object.is_delete_marker || object.version != 0
 }
 
-/// Returns whether an object is right for an entry that has changed since it was read. An ETag depends on the bytes, and the
-/// mark of an implied directory on the permissions.
-pub(super) fn has_only_tags(object: &ObjectInfo) -> bool {
-    let only_tags = ObjectInfo {
-        tags: object.tags.clone(),
-        ..ObjectInfo::default()
-    };
-    *object == only_tags
-}
-
 /// An implied directory ends with its last key, and a put makes it again with other permissions. So a directory becomes
 /// implied only if its partner has the same permissions, and no later change of its own has set them.
 fn may_become_implied(directory: &Node, partner: &Node) -> bool {
@@ -175,16 +165,6 @@ mod tests {
             details: etag.to_owned().into(),
             ..ObjectInfo::default()
         }
-    }
-
-    #[test]
-    fn an_etag_and_the_mark_of_a_directory_need_an_unchanged_entry() {
-        let implied = ObjectInfo {
-            is_implied: true,
-            ..ObjectInfo::default()
-        };
-        assert!(has_only_tags(&object("", "a")));
-        assert!(!has_only_tags(&object("1", "a")) && !has_only_tags(&implied));
     }
 
     #[test]

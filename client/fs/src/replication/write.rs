@@ -15,7 +15,6 @@ use super::backlog::Change;
 use super::contents::Version;
 use super::end::address;
 use super::nodes::{Node, empty_row, key, newest, row_of, side_of};
-use super::objects::has_only_tags;
 use super::run::{Stepping, Turn};
 use super::transfer::{Destination, bytes_in};
 use super::{Side, Stream};
@@ -390,7 +389,8 @@ impl Stream {
             lsn: end.kept_lsn(cursor.unwrap_or_default()),
             position: position.encode_to_vec().into(),
         };
-        let is_always_strict = write.replaces() || !write.object.as_ref().is_none_or(has_only_tags);
+        // Otherwise an ETag could be given to other bytes, or later tags could be overwritten.
+        let is_always_strict = write.replaces() || write.object.is_some();
         let is_strict = is_always_strict || self.attempt.refusals < STRICT_ATTEMPTS;
         let object = write.object.clone().map(|info| v1::StreamObject {
             place: Some(write.place.clone()),

@@ -6,7 +6,6 @@ use super::{
 use dfs_fs::v1::change_object::Change;
 use dfs_fs::v1::object_request::Wanted;
 use dfs_fs::{ObjectAddress, Stream, source_of, v1};
-use std::sync::atomic::{AtomicBool, Ordering};
 
 impl Site {
     fn key(&self, key: &str) -> ObjectAddress {
@@ -258,39 +257,6 @@ fn the_later_tags_win_also_in_a_run() {
             processes.sleep(std::time::Duration::from_millis(5)).await;
         }
         assert_eq!(drain_objects(&mut stream, &sites).await, "j=2: k=1:z");
-    });
-}
-
-#[test]
-fn tags_reach_a_file_that_is_written_all_the_time() {
-    quiet_with(1, |processes, clients| async move {
-        processes.until_newest_format().await;
-        let sites = sites(&clients, "busy").await;
-        let (mut stream, [source, target]) = (create(&sites, false).await, &sites);
-        source.s3_all("PUT k 1").await;
-        drain_objects(&mut stream, &sites).await;
-        source.s3_all("TAG k x").await;
-        let is_sent = AtomicBool::new(false);
-        let writers = (0..4).map(|_| {
-            Box::pin(async {
-                while !is_sent.load(Ordering::Relaxed) {
-                    target.run_all("append k 2").await;
-                }
-            })
-        });
-        let sending = async {
-            while Box::pin(stream.advance(1)).await.unwrap().changes == 0 {}
-            is_sent.store(true, Ordering::Relaxed);
-        };
-        futures::join!(futures::future::join_all(writers), sending);
-        // The next append has ended the tags again.
-        let mut events = target.events().await.into_iter();
-        let lsn = events.rfind(|it| it.origin.is_some()).unwrap().lsn;
-        let key = target.key("k");
-        let found = Box::pin(target.fs.object(&key, When::Lsn(lsn), None, None)).await;
-        let info = found.unwrap().value.objects.remove(0).info.unwrap();
-        assert_eq!(info.tags, "x");
-        assert_ne!(info.etag, "1");
     });
 }
 
