@@ -312,7 +312,7 @@ async fn unit_status(
     patiently(env, "the unit", asked).await
 }
 
-async fn materializer_status(
+pub(crate) async fn materializer_status(
     env: &Env,
     connector: &Arc<NodeConnector>,
     member: &v1::Member,

@@ -18,14 +18,21 @@ pub(super) fn run_alone(seen: &Seen) -> bool {
 }
 
 /// A materializer that is about to join is no spare, so there must be more of them than the setting allows.
+pub(crate) fn is_spare(
+    member: &v1::Member,
+    answer: &v1::MaterializerStatusAnswer,
+    materializers: usize,
+) -> bool {
+    let is_full = |it: &v1::Settings| (1..materializers).contains(&(it.replicas as usize));
+    !member.gone && is_outside_set(member, answer) && answer.settings.as_ref().is_some_and(is_full)
+}
+
 pub(crate) fn all(seen: &Seen) -> Vec<u64> {
-    let materializers = &seen.status.materializers;
-    let is_full = |it: &v1::Settings| (1..materializers.len()).contains(&(it.replicas as usize));
-    let spares = materializers.iter().filter(|(member, answer)| {
-        let is_spare = |it: &v1::MaterializerStatusAnswer| {
-            is_outside_set(member, it) && it.settings.as_ref().is_some_and(is_full)
-        };
-        !member.gone && answer.as_ref().is_ok_and(is_spare)
+    let all = &seen.status.materializers;
+    let spares = all.iter().filter(|(member, answer)| {
+        answer
+            .as_ref()
+            .is_ok_and(|it| is_spare(member, it, all.len()))
     });
     spares.map(|(member, _)| member.node_id).collect()
 }

@@ -2,7 +2,7 @@
 use super::asked::Group;
 use super::named::Named;
 use super::row::{Row, columns, rows, with_losses, with_spares};
-use crate::status::gather::gather;
+use crate::status::gather::materializer_status;
 use crate::status::{losses, spares};
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
@@ -10,6 +10,7 @@ use dfs_cli::failure::{Failure, Outcome};
 use dfs_env::Env;
 use dfs_rpc::roles::Connector;
 use dfs_wire::v1;
+use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::ToSocketAddrs;
 
@@ -34,15 +35,22 @@ async fn losses_of(group: &Group<'_>, status: &v1::GroupStatus) -> BTreeMap<u64,
     }
 }
 
-/// Asks the members only if there may be a spare, because one that hangs delays the answer.
+/// Asks only the materializers outside the replica set, because a member that hangs delays the answer.
 async fn spares_of(group: &Group<'_>, status: &v1::GroupStatus) -> Vec<u64> {
-    let is_outside = |it: &v1::Member| it.is_materializer() && !it.gone && it.replica_of.is_empty();
-    let may_have_spare = |all: &v1::Members| !all.is_mirror && all.members.iter().any(is_outside);
-    if !status.is_of_leader() || !status.members.as_ref().is_some_and(may_have_spare) {
-        return Vec::new();
-    }
-    let seen = Box::pin(gather(&group.call.env, &group.connector)).await;
-    seen.map(|seen| spares::all(&seen)).unwrap_or_default()
+    let known = status
+        .members
+        .iter()
+        .filter(|it| status.is_of_leader() && !it.is_mirror);
+    let all = known
+        .flat_map(|it| &it.members)
+        .filter(|it| it.is_materializer());
+    let count = all.clone().count();
+    let outside = all.filter(|it| !it.gone && it.replica_of.is_empty());
+    let asked = join_all(outside.map(|member| async move {
+        let answer = materializer_status(&group.call.env, &group.connector, member).await;
+        spares::is_spare(member, &answer.ok()?, count).then_some(member.node_id)
+    }));
+    asked.await.into_iter().flatten().collect()
 }
 
 pub(super) async fn get(call: &Call, name: &Named) -> Outcome {
