@@ -136,7 +136,7 @@ async fn set(call: &Call, path: &OsStr, quota: v1::QuotaChange) -> Outcome {
     Ok(())
 }
 
-/// Returns false if the shards cannot be read, because the quota is already set.
+/// Returns false if the shards cannot be read, because a missing note must not fail the command.
 async fn is_divided(place: &ResolvedAddress) -> bool {
     let listed = Box::pin(place.fs.shards()).await;
     let map = listed.ok().and_then(|it| it.value.map);

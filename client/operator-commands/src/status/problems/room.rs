@@ -54,7 +54,9 @@ fn too_few_holders(slices: &Slices<'_>, allowed: usize) -> Option<Problem> {
     let replicas = figures::count(there.min(allowed) as u64, "replica", "replicas");
     let what =
         format!("the {title} should have {copies} copies, but the cluster has only {replicas}");
-    Some(Problem::of(what).act(format!("{more}; or require no number: {command} all")))
+    Some(Problem::of(what).act(format!(
+        "{more}; or store everything on every replica: {command} all"
+    )))
 }
 
 /// The rule of HDFS needs two racks.
