@@ -5,61 +5,34 @@ use axum::response::{IntoResponse, Response};
 use dfs_rpc::metrics::{Figure, Kind, Metric, Sample};
 use opentelemetry::KeyValue;
 use opentelemetry::metrics::{AsyncInstrument, Meter, MeterProvider};
-use opentelemetry_sdk::metrics::SdkMeterProvider;
-use parking_lot::{Mutex, RwLock};
+use opentelemetry_sdk::metrics::{Instrument, SdkMeterProvider, Stream};
 use prometheus::{Registry, TextEncoder};
 use std::sync::Arc;
 
-/// The samples that the current scrape exports.
-type Latest = Arc<RwLock<Vec<Sample>>>;
-
-/// Each port has one.
+/// Each port has one. Its instruments exist only during a scrape, because each reserves memory for all series that it
+/// may get, and only a scrape knows their number.
 pub struct Exporter {
-    registry: Registry,
-    histograms: Vec<&'static Metric>,
-    latest: Latest,
-    /// Allows only one scrape at a time, so that their samples are not mixed.
-    one: Mutex<()>,
-    /// Dropping the provider ends its instruments.
-    _provider: SdkMeterProvider,
+    metrics: Vec<&'static Metric>,
 }
 
 impl Exporter {
     pub fn new(metrics: impl IntoIterator<Item = &'static Metric>) -> Exporter {
-        let mut metrics = Vec::from_iter(metrics);
-        let registry = Registry::new();
-        let reader = opentelemetry_prometheus::exporter()
-            .with_registry(registry.clone())
-            // The names in the table are exported without a change.
-            .without_units()
-            .without_counter_suffixes()
-            .scope_info_enabled(false)
-            .without_target_info()
-            .build()
-            .expect("the registry is new");
-        let provider = SdkMeterProvider::builder().with_reader(reader).build();
-        let meter = provider.meter("dfs");
-        let latest = Latest::default();
-        for metric in &metrics {
-            observe(&meter, metric, &latest);
-        }
-        metrics.retain(|metric| metric.kind == Kind::Histogram);
-        Exporter {
-            registry,
-            histograms: metrics,
-            latest,
-            one: Mutex::new(()),
-            _provider: provider,
-        }
+        let metrics = Vec::from_iter(metrics);
+        Exporter { metrics }
     }
 
     /// Returns the text for these samples.
     pub fn text(&self, samples: Vec<Sample>) -> String {
-        let _one = self.one.lock();
-        let mut families =
-            Vec::from_iter(self.histograms.iter().filter_map(|it| family(it, &samples)));
-        *self.latest.write() = samples;
-        families.extend(self.registry.gather());
+        let (samples, registry) = (Arc::<[Sample]>::from(samples), Registry::new());
+        let provider = provider(&registry, samples.clone());
+        let (meter, mut families) = (provider.meter("dfs"), Vec::new());
+        for metric in &self.metrics {
+            match metric.kind {
+                Kind::Histogram => families.extend(family(metric, &samples)),
+                Kind::Counter | Kind::Gauge => observe(&meter, metric, samples.clone()),
+            }
+        }
+        families.extend(registry.gather());
         families.sort_by(|one, other| one.name().cmp(other.name()));
         let text = TextEncoder::new().encode_to_string(&families);
         text.expect("each family has a name and a sample")
@@ -75,11 +48,30 @@ impl Exporter {
     }
 }
 
-/// Creates an instrument that reads the samples with its name at each scrape.
-fn observe(meter: &Meter, metric: &'static Metric, latest: &Latest) {
-    let latest = latest.clone();
+/// Returns a provider whose instruments have room for exactly these samples. Dropping it ends them.
+fn provider(registry: &Registry, samples: Arc<[Sample]>) -> SdkMeterProvider {
+    let reader = opentelemetry_prometheus::exporter()
+        .with_registry(registry.clone())
+        // The names in the table are exported without a change.
+        .without_units()
+        .without_counter_suffixes()
+        .scope_info_enabled(false)
+        .without_target_info()
+        .build()
+        .expect("the registry is new");
+    let sized = move |instrument: &Instrument| {
+        let series = samples.iter().filter(|it| it.name == instrument.name());
+        let stream = Stream::builder().with_cardinality_limit(series.count().max(1));
+        stream.build().ok()
+    };
+    let builder = SdkMeterProvider::builder().with_reader(reader);
+    builder.with_view(sized).build()
+}
+
+/// Creates an instrument that reads the samples with its name.
+fn observe(meter: &Meter, metric: &'static Metric, samples: Arc<[Sample]>) {
     let observed = move |observer: &dyn AsyncInstrument<f64>| {
-        for sample in latest.read().iter().filter(|s| s.name == metric.name) {
+        for sample in samples.iter().filter(|it| it.name == metric.name) {
             match sample.figure {
                 Figure::Count(count) => observer.observe(count as f64, &labels(sample)),
                 Figure::Level(level) => observer.observe(level, &labels(sample)),
@@ -130,5 +122,17 @@ mod tests {
             );
             assert!(text.ends_with(&end), "{text}");
         }
+    }
+
+    /// By default, OpenTelemetry joins all series after the first 2,000.
+    #[test]
+    fn no_series_is_left_out() {
+        let (mut samples, name) = (Samples::default(), CALL_SECONDS.name);
+        for call in 0..2100 {
+            samples.add(name, &[("call", &call.to_string())], Figure::Count(1));
+        }
+        let text = Exporter::new(METRICS).text(samples.all);
+        assert_eq!(text.matches("{call=").count(), 2100);
+        assert!(text.starts_with(&format!("# HELP {name} {}", CALL_SECONDS.help)));
     }
 }
