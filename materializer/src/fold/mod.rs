@@ -27,7 +27,7 @@ pub(crate) use stage::{PROVISIONAL_LSN, Stage};
 
 use crate::buckets::StoredBuckets;
 use crate::fold::order::FrameOrder;
-use crate::fold::part::Storing;
+use crate::fold::part::{PartialStore, Storing};
 use crate::state::{self, row_sum::RowSum};
 use crate::view::{Keyspace, Layer, Layered, Part, Read, Snapshot, Stamp, View, ViewError};
 use dfs_wire::format::FORMAT;
@@ -249,7 +249,13 @@ impl Folder {
         folded: &mut Folded,
     ) -> Result<(), ViewError> {
         let digest = &mut self.stamp.digest;
-        let under = self.base.stored();
+        let (storing, stored) = (&self.storing, self.base.stored());
+        let partial = PartialStore { storing, stored };
+        let under = if storing.has_all_entries {
+            stored
+        } else {
+            &partial
+        };
         let carried = record.and_then(|it| it.carried.as_deref());
         let with_carried = carried.map(|over| Layered { over, under });
         let mut stage = Stage::new(
@@ -274,7 +280,7 @@ impl Folder {
         let changes = stage.for_buckets;
         self.storing
             .buckets
-            .fold(&mut self.layer, under, lsn, changes)
+            .fold(&mut self.layer, stored, lsn, changes)
     }
 
     /// Begins to note the inodes and names that the next batch changes. Does nothing within a batch.

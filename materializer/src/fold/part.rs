@@ -2,9 +2,11 @@
 use super::Halt;
 use crate::buckets::{BucketMove, StoredBuckets};
 use crate::state::{keys, rows, slices};
-use crate::view::{KeySet, Keys, Keyspace, Layer, Read, ViewError, all_keys};
+use crate::view::{KeySet, Keys, Keyspace, Layer, Read, Scan, ViewError, all_keys};
 use bytes::Bytes;
 use dfs_wire::v1;
+use foldhash::HashSet;
+use parking_lot::Mutex;
 use prost::Message;
 use std::sync::Arc;
 
@@ -33,6 +35,8 @@ pub(super) struct Storing {
     pub(super) held: Arc<KeySet>,
     /// These, and the keys that are being filled.
     written: KeySet,
+    /// The names of other stores that the open batch has looked up in this one, without finding a row.
+    absent: Mutex<HashSet<Vec<u8>>>,
     pub(super) has_all_entries: bool,
     pub(super) buckets: StoredBuckets,
 }
@@ -43,6 +47,7 @@ impl Storing {
         Ok(Storing {
             has_all_entries: slices::covers(&held, &all_keys()),
             written: held.clone(),
+            absent: Mutex::default(),
             held: Arc::new(held),
             buckets: StoredBuckets::of(stored)?,
         })
@@ -82,6 +87,7 @@ impl Storing {
 
     /// Removes the entries of other stores from a batch. A row that such an entry replaces here is deleted.
     pub(super) fn leave_out(&self, batch: &mut Layer, stored: &dyn Read) -> Result<(), ViewError> {
+        let absent = std::mem::take(&mut *self.absent.lock());
         for space in [Keyspace::Head, Keyspace::History] {
             for (key, row) in batch.take(space) {
                 let is_foreign = match &row {
@@ -90,7 +96,10 @@ impl Storing {
                 };
                 if !is_foreign || self.writes(&key) {
                     batch.set_owned(space, key, row);
-                } else if space == Keyspace::Head && get_once(stored, space, &key)?.is_some() {
+                } else if space == Keyspace::Head
+                    && !absent.contains(&key)
+                    && stored.get_once(space, &key)?.is_some()
+                {
                     batch.set_owned(space, key, None);
                 }
             }
@@ -133,7 +142,7 @@ impl Storing {
             PartChange::Delete(space, keys) => {
                 for key in keys.iter().filter(|key| !self.writes(key)) {
                     // A directory may have taken the name since it was found.
-                    if let Some(row) = get_once(stored, space, key)?
+                    if let Some(row) = stored.get_once(space, key)?
                         && slices::is_divided(space, key, &row)?
                     {
                         batch.set(space, key, None);
@@ -151,11 +160,36 @@ impl Storing {
     }
 }
 
-/// Reads a key of another store. Such keys would otherwise displace the own rows from the cache.
-fn get_once(stored: &dyn Read, space: Keyspace, key: &[u8]) -> Result<Option<Bytes>, ViewError> {
-    let row = stored.get(space, key)?;
-    stored.evict(space, key);
-    Ok(row)
+/// The store as the fold reads it. The names of other stores would displace the own rows from its memory.
+pub(super) struct PartialStore<'a> {
+    pub(super) storing: &'a Storing,
+    pub(super) stored: &'a dyn Read,
+}
+
+impl Read for PartialStore<'_> {
+    fn get(&self, space: Keyspace, key: &[u8]) -> Result<Option<Bytes>, ViewError> {
+        if space != Keyspace::Head || !slices::is_entry(space, key) || self.storing.writes(key) {
+            return self.stored.get(space, key);
+        }
+        let row = self.stored.get_once(space, key)?;
+        if row.is_none() {
+            self.storing.absent.lock().insert(key.to_vec());
+        }
+        Ok(row)
+    }
+
+    fn scan<'a>(&'a self, space: Keyspace, from: &[u8], to: &[u8]) -> Scan<'a> {
+        self.stored.scan(space, from, to)
+    }
+
+    fn last(
+        &self,
+        space: Keyspace,
+        from: &[u8],
+        to: &[u8],
+    ) -> Result<Option<(Bytes, Bytes)>, ViewError> {
+        self.stored.last(space, from, to)
+    }
 }
 
 /// Returns whether the fold has replaced or removed a fetched row in the meantime.

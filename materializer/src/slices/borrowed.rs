@@ -262,10 +262,14 @@ impl Borrowed {
             if rows.watched.is_empty() {
                 continue;
             }
-            for (key, row) in batch.writes(space) {
-                if slices::is_entry(space, &key) && rows.watched.contains(&key) {
-                    cache.bytes += key.len() + row.as_ref().map_or(0, Bytes::len) + OVERHEAD_BYTES;
-                    rows.by_key.insert(key, row);
+            for (key, row) in batch
+                .writes(space)
+                .filter(|(key, _)| slices::is_entry(space, key))
+            {
+                let key = Bytes::copy_from_slice(key);
+                if rows.watched.contains(&key) {
+                    cache.bytes += key.len() + row.map_or(0, Bytes::len) + OVERHEAD_BYTES;
+                    rows.by_key.insert(key, row.cloned());
                 }
             }
         }

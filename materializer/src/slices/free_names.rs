@@ -31,8 +31,8 @@ impl FreeNames {
             return;
         }
         for (key, _) in batch.writes(Keyspace::Head) {
-            if self.covers(&key) {
-                self.written.insert(hash(&key));
+            if self.covers(key) {
+                self.written.insert(hash(key));
             }
         }
     }

@@ -32,10 +32,10 @@ impl ReplacedEntries {
             (noted.keys, noted.first_lsn) = (VecDeque::new(), before_lsn);
         }
         for (at, _) in batch.writes(Keyspace::History) {
-            if let Some((key, _)) = keys::split_history(&at)
+            if let Some((key, _)) = keys::split_history(at)
                 && slices::is_entry(Keyspace::Head, key)
             {
-                noted.keys.push_back((lsn, at.slice_ref(key)));
+                noted.keys.push_back((lsn, Bytes::copy_from_slice(key)));
             }
         }
         while noted.keys.len() > KEYS_MAX

@@ -4,6 +4,7 @@ use crate::view::{Keys, Keyspace, Layer, ViewError, all_keys};
 use bytes::Bytes;
 use dfs_wire::v1;
 use std::collections::BTreeMap;
+use std::ops::Bound::{Included, Unbounded};
 
 /// Counts nothing until it gets a map.
 #[derive(Default)]
@@ -46,12 +47,12 @@ impl Sizes {
                 .filter_map(|(key, row)| Some((key, row?)))
         };
         for (key, row) in written(Keyspace::Head) {
-            self.count(key, &row, u64::saturating_add)?;
+            self.count(key, row, u64::saturating_add)?;
         }
         for (at, version) in written(Keyspace::History) {
-            if let Some((key, _)) = keys::split_history(&at).filter(|(_, lsn)| *lsn <= before_lsn) {
-                let (_, row) = rows::split_superseded(&version)?;
-                self.count(at.slice_ref(key), &row, u64::saturating_sub)?;
+            if let Some((key, _)) = keys::split_history(at).filter(|(_, lsn)| *lsn <= before_lsn) {
+                let (_, row) = rows::split_superseded(version)?;
+                self.count(key, &row, u64::saturating_sub)?;
             }
         }
         Ok(())
@@ -59,13 +60,16 @@ impl Sizes {
 
     fn count(
         &mut self,
-        key: Bytes,
+        key: &[u8],
         row: &Bytes,
         change: fn(u64, u64) -> u64,
     ) -> Result<(), ViewError> {
         let bytes = (key.len() + row.len()) as u64;
-        if slices::is_divided(Keyspace::Head, &key, row)?
-            && let Some((_, Some(size))) = self.from_key.range_mut(..=key).next_back()
+        if slices::is_divided(Keyspace::Head, key, row)?
+            && let Some((_, Some(size))) = self
+                .from_key
+                .range_mut::<[u8], _>((Unbounded, Included(key)))
+                .next_back()
         {
             *size = change(*size, bytes);
         }

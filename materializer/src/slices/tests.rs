@@ -5,9 +5,9 @@ use super::{Borrowed, RecentPages, ReplacedEntries, Sizes, joined, page, page_wi
 use crate::alone::{Alone, inline, make, op, path, put};
 use crate::fold::{FoldFrame, Folder, PartChange};
 use crate::plan::{PlanId, Planning, Unplanned, carry, pins_tests};
-use crate::state::{keys, scan_at, slices};
+use crate::state::{ROOT_INODE, keys, scan_at, slices};
 use crate::view::{
-    KeySet, Keyspace, Lender, Part, Read, STAMP_KEY, Snapshot, ViewError, Wanted, all_keys,
+    KeySet, Keyspace, Lender, LsmView, Part, Read, STAMP_KEY, Snapshot, ViewError, Wanted, all_keys,
 };
 use bytes::Bytes;
 use dfs_wire::format::FORMAT;
@@ -98,6 +98,40 @@ fn rows(state: &dyn Read, space: Keyspace) -> Result<Vec<(Bytes, Bytes)>, ViewEr
 
 fn everything() -> KeySet {
     KeySet::from_iter([all_keys()])
+}
+
+#[test]
+fn a_store_neither_keeps_nor_caches_the_file_of_another_store() {
+    let (mut alone, mut shadow) = (Alone::in_format(FORMAT), Shadow::without_buckets());
+    let remove = Op::Remove(v1::Remove {
+        path: path("a"),
+        recursive: true,
+    });
+    for change in [
+        make("a"),
+        remove,
+        put("a", inline(b"a")),
+        put("b", inline(b"b")),
+    ] {
+        alone.act(change).unwrap();
+    }
+    let frames: Vec<_> = alone.frames.iter().flat_map(|it| shadow.fold(it)).collect();
+    let directory = tempfile::tempdir().unwrap();
+    let mut folder = Folder::new(Arc::new(LsmView::open(directory.path()).unwrap())).unwrap();
+    folder
+        .change_part(PartChange::GiveUp(everything()))
+        .unwrap();
+    let [a, b] = [b"a", b"b"].map(|name| keys::entry(0, ROOT_INODE, name));
+    // The first batch finds the name free, and the second one must delete the directory that has it.
+    let (first, second) = frames.split_at(frames.len() - 3);
+    for (batch, is_stored) in [(first, true), (second, false)] {
+        for frame in batch {
+            folder.fold(frame).unwrap();
+        }
+        let state = folder.commit().unwrap();
+        assert_eq!(state.get(Keyspace::Head, &a).unwrap().is_some(), is_stored);
+        assert_eq!(state.get_remembered(Keyspace::Head, &b), None);
+    }
 }
 
 #[test]

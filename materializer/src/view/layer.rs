@@ -45,8 +45,9 @@ impl Layer {
         writes.map(|(key, value)| (Bytes::copy_from_slice(key), value.clone()))
     }
 
-    pub(crate) fn writes(&self, space: Keyspace) -> impl Iterator<Item = Write> {
-        self.within(space, &[], super::STAMP_KEY)
+    pub(crate) fn writes(&self, space: Keyspace) -> impl Iterator<Item = (&[u8], Option<&Bytes>)> {
+        let writes = self.spaces[space as usize].range::<[u8], _>(range(&[], super::STAMP_KEY));
+        writes.map(|(key, value)| (&key[..], value.as_ref()))
     }
 
     /// Removes and returns all writes of a keyspace.

@@ -10,10 +10,11 @@
 //! - A commit, a read and a drop may each wait for the disk. So the async runtime may read only the remembered part of
 //!   a snapshot, and the database is closed on a separate thread when its last user drops it.
 //!
-//! Every snapshot must come from [`Base::of`], or `open_snapshots.rs` may free its rows. That file and those for compactions
+//! Every snapshot must come from [`Base::of`], or `open_snapshots.rs` may free its rows. The files in `lsm/`
 //! use hidden calls of fjall and lsm-tree, so read their changes before you update either crate.
 mod compaction;
 mod complete_compaction;
+mod memory_share;
 mod open_snapshots;
 mod opening;
 
@@ -27,6 +28,7 @@ use super::{merged, progress};
 use bytes::Bytes;
 use dfs_env::{DiskFailure, drop_on_thread, hold_thread};
 use fjall::{AbstractTree, Database, PersistMode, Readable};
+use memory_share::MemoryShare;
 use open_snapshots::OpenSnapshots;
 use opening::open_whole;
 use parking_lot::{Mutex, MutexGuard};
@@ -55,6 +57,8 @@ const ROOM_LOOKS: u32 = 4000;
 /// If a store was poisoned this many times, the next open reads all of it. A worker that reads a damaged table
 /// poisons the store each time, and perhaps nothing else ever reads that table.
 const POISONED_MAX: u64 = 3;
+/// The smallest fraction of its memory that a store uses. One with few slices still has all directories.
+const SHARE_MIN: f64 = 0.25;
 
 /// Rows in a separate directory. The store is a cache of the log. A damaged store is moved to another place and the
 /// log is folded again. The store is never repaired.
@@ -111,6 +115,7 @@ struct Store {
     snapshots: OpenSnapshots,
     /// The rows that are read most often: [`Keyspace::remembers`].
     remembered: Remembered,
+    share: MemoryShare,
     /// Set if a read finds damage. The next `persist` reports it.
     damaged: AtomicBool,
 }
@@ -177,6 +182,7 @@ impl LsmView {
             open: Some(open),
             snapshots: OpenSnapshots::default(),
             remembered: Remembered::new(),
+            share: MemoryShare::default(),
             damaged: AtomicBool::new(false),
         });
         let view = LsmView {
@@ -402,7 +408,8 @@ impl View for LsmView {
         for space in &self.store.spaces {
             self.store.snapshots.free_unread(space);
         }
-        Ok(())
+        let limited = self.store.share.apply(&self.store);
+        limited.map_err(|error| self.failed(&error))
     }
 
     fn forget(&self, rows: Vec<(Keyspace, Bytes)>) -> Result<(), ViewError> {
@@ -471,7 +478,9 @@ impl View for LsmView {
     }
 
     fn set_share(&self, share: f64) {
+        let share = share.clamp(SHARE_MIN, 1.0);
         self.store.remembered.set_share(share);
+        self.store.share.set(share);
     }
 }
 
@@ -501,16 +510,9 @@ impl Read for Version {
         if let Some(value) = self.get_remembered(space, key) {
             return Ok(value);
         }
-        let (base, store) = (&self.base, &self.base.store);
-        let value = match base.buffer.get(space, key, self.number) {
-            Some(value) => value,
-            None => {
-                let value = base.snapshot.get(&store.spaces[space as usize], key);
-                value.map_err(|error| store.met(&error))?.map(Bytes::from)
-            }
-        };
+        let value = self.get_once(space, key)?;
         if space.remembers(key) {
-            let remembered = &store.remembered;
+            let remembered = &self.base.store.remembered;
             remembered.saw(space, key, value.as_deref(), self.number);
         }
         Ok(value)
@@ -523,8 +525,13 @@ impl Read for Version {
         is_kept.then(get).flatten()
     }
 
-    fn evict(&self, space: Keyspace, key: &[u8]) {
-        self.base.store.remembered.evict(space, key);
+    fn get_once(&self, space: Keyspace, key: &[u8]) -> Result<Option<Bytes>, ViewError> {
+        let (base, store) = (&self.base, &self.base.store);
+        if let Some(value) = base.buffer.get(space, key, self.number) {
+            return Ok(value);
+        }
+        let value = base.snapshot.get(&store.spaces[space as usize], key);
+        Ok(value.map_err(|error| store.met(&error))?.map(Bytes::from))
     }
 
     fn scan<'a>(&'a self, space: Keyspace, from: &[u8], to: &[u8]) -> Scan<'a> {

@@ -200,8 +200,10 @@ pub trait Read {
     fn get_remembered(&self, _: Keyspace, _: &[u8]) -> Option<Option<Bytes>> {
         None
     }
-    /// Says that a row will not be read again soon, so it need not stay in memory.
-    fn evict(&self, _: Keyspace, _: &[u8]) {}
+    /// Returns the result of `get` for a row that will not be read again soon, and so must not displace others in memory.
+    fn get_once(&self, space: Keyspace, key: &[u8]) -> Result<Option<Bytes>, ViewError> {
+        self.get(space, key)
+    }
     /// Returns the rows with `from` ≤ key < `to`.
     fn scan<'a>(&'a self, space: Keyspace, from: &[u8], to: &[u8]) -> Scan<'a>;
     /// Does the same for background work, whose rows must not displace the listings in memory.
@@ -356,7 +358,7 @@ pub trait View: Send + Sync {
     fn compact(&self, _: Keyspace) -> Result<Compacted, ViewError> {
         Ok(Compacted::Completely)
     }
-    /// Says which fraction of the entries of files this store has, so that it can keep fewer rows in memory.
+    /// Says which fraction of the entries of files this store has, so that it can use less memory (FOLD-D10).
     fn set_share(&self, _: f64) {}
 }
 

@@ -15,8 +15,6 @@ const BYTES_MAX: u64 = 24 << 20;
 const SLOT_BYTES_MAX: u64 = 4 << 20;
 /// The same for rows of control: mostly the places of some thousand directories.
 const CONTROL_BYTES_MAX: u64 = 2 << 20;
-/// The smallest fraction of [`BYTES_MAX`] in use. A store with few slices still reads all directories.
-const SHARE_MIN: f64 = 0.25;
 /// The usual size of a name with the row of a file.
 const BYTES_USUAL: u64 = 256;
 /// The memory that the cache itself needs for a row.
@@ -78,7 +76,7 @@ impl Remembered {
 
     /// The entries of other stores are never remembered, so a share of the memory keeps as many of the own ones.
     pub(super) fn set_share(&self, share: f64) {
-        let bytes = BYTES_MAX as f64 * share.clamp(SHARE_MIN, 1.0);
+        let bytes = BYTES_MAX as f64 * share;
         self.rows.set_capacity(bytes as u64);
     }
 
@@ -110,10 +108,6 @@ impl Remembered {
             let key = Bytes::copy_from_slice(key);
             self.rows(space).insert(key, row);
         }
-    }
-
-    pub(super) fn evict(&self, space: Keyspace, key: &[u8]) {
-        self.rows(space).remove(key);
     }
 
     /// Returns the first rows of [`from`, `to`) in `version`. Returns `None` if they are not remembered.
@@ -233,7 +227,7 @@ mod tests {
     #[test]
     fn the_memory_follows_the_share_of_the_store() {
         let remembered = Remembered::new();
-        for (share, quarters) in [(1.0, 4), (0.5, 2), (0.01, 1), (1.0, 4)] {
+        for (share, quarters) in [(1.0, 4), (0.5, 2), (0.25, 1), (1.0, 4)] {
             remembered.set_share(share);
             let limit = BYTES_MAX / 4 * quarters;
             assert!(remembered.rows.weight() <= limit, "{share}");
