@@ -11,6 +11,8 @@
 //! - `completions.rs`, `man.rs`: create scripts for shells, and manual pages
 //! - `traces.rs`: sends spans; `logging.rs`: writes the log; `usage.rs`: reports command lines that cannot be parsed;
 //!   `habits.rs`: answers commands and options of other tools
+//! - `allocator.rs`: chooses the memory allocator, and returns freed memory to the kernel
+mod allocator;
 mod arguments;
 mod batch;
 mod bench;
@@ -41,9 +43,6 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::unconstrained;
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// The time for an interrupted command to remove the unfinished local files that it has written.
 const TAKEN_BACK_WITHIN: Duration = Duration::from_secs(1);
 /// Threads for blocking work take turns. With tokio's 10 s, the few calls of an idle server would keep all threads of a
@@ -57,6 +56,11 @@ fn main() -> ExitCode {
         Ok(arguments) => arguments,
         Err(error) => return usage::report(&error).into(),
     };
+    #[allow(unsafe_code, reason = "the allocator has no safe call for it")]
+    if matches!(&arguments.command, Command::Serve(args) if args.is_only(RoleName::Materializer)) {
+        // SAFETY: the log and the runtime have not started, so there is no other thread.
+        unsafe { allocator::prefer_less_memory() };
+    }
     let options = &arguments.options;
     logging::start(lines(&arguments.command), options.quiet, options.verbose);
     raise_limit_of_open_files();
@@ -134,6 +138,15 @@ fn runtime(command: &Command) -> std::io::Result<Runtime> {
 
 async fn run(arguments: arguments::Arguments) -> Exit {
     let call = client::call(Env::real(), arguments.options, Output::stdout());
+    if matches!(
+        arguments.command,
+        Command::Serve(_) | Command::Dev(_) | Command::Gateway(_) | Command::Mount(_)
+    ) {
+        call.env.spawn(
+            "return memory",
+            allocator::return_freed_memory(call.env.clone()),
+        );
+    }
     match arguments.command {
         Command::Client(command) => {
             let leaves_rest = !command.only_shows();

@@ -80,9 +80,6 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome<End> {
         call.messages.note(&format!("would serve {roles} in {dir}"));
         return Ok(End::Done);
     }
-    if args.is_only(RoleName::Materializer) {
-        avoid_huge_pages();
-    }
     let mut signals = Signals::catch()?;
     let node = match system::start(call, config, &mut signals).await? {
         Ok(node) => node,
@@ -96,13 +93,4 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome<End> {
         tracing::info!("metrics on http://{address}/metrics");
     }
     system::serve(node, &mut signals).await
-}
-
-/// A materializer has many small objects on many threads, so huge pages almost double its memory. An operator can still
-/// choose them with the variable of the allocator.
-fn avoid_huge_pages() {
-    #[cfg(target_os = "linux")]
-    if given::variable("MIMALLOC_ALLOW_THP").is_none() {
-        let _ = rustix::thread::disable_transparent_huge_pages(true); // the process also works with them
-    }
 }
