@@ -6,7 +6,8 @@
 costs:    Eight materializers lead 1, 2, 4 and 8 shards, while one client for each of eight directories makes entries.
           It prints the rate, the CPU of all materializers and of the busiest one, the requests and records for each entry,
           the memory, and the size of each store on disk. Requests of clients and records must not grow by more than a
-          tenth. The entries are directories, which slices do not divide, so use `--slice-copies` with `--file-bytes`.
+          tenth. The growth of the CPU and of the memory is printed, and not judged.
+          The entries are directories, which slices do not divide, so use `--slice-copies` with `--file-bytes`.
           With `--grow`, the cluster has only as many materializers as shards, so their shares of the slices shrink.
           `bench/load/compare.py` compares one shard with an older build.
 split:    A shard with `--files` files is split and merged under load. No request may fail. It prints the longest time
@@ -16,8 +17,10 @@ released: The released build writes a cluster. This build opens it and splits it
           start servers.
 """
 import argparse
+import collections
 import contextlib
 import json
+import math
 import os
 import pathlib
 import re
@@ -34,6 +37,9 @@ DIRECTORIES = [f"/d{number}" for number in range(8)]
 INLINE_BYTES = 16 * 1024
 # In this time, an idle materializer frees the space of slices that it has given up.
 REST_SECONDS = 15
+
+# The first three are for each entry. The memory is what the load has added to the median materializer, at rest.
+Costs = collections.namedtuple("Costs", "requests records cpu memory")
 
 
 class Creator:
@@ -107,7 +113,8 @@ def requests(cluster, for_slices=False):
     return sum(value for labels, value in figures if ('kind="slices"' in labels) == for_slices)
 
 
-def print_stores(arguments, cluster, fetches):
+def measure_stores(arguments, cluster, fetches):
+    """Returns the memory of the median materializer at rest."""
     if arguments.slice_copies:
         # The primary rests between measurements. Larger files may be stored outside of their entries.
         inline = arguments.file_bytes if (arguments.file_bytes or 0) <= INLINE_BYTES else 1
@@ -117,23 +124,26 @@ def print_stores(arguments, cluster, fetches):
         shares = " ".join(f"{it['bytes']:,}" for it in slices["materializers"])
         print(f"  {slices['slices']} slices, {fetches:.2f} requests for slices for each entry; bytes of the shares: {shares}")
     time.sleep(REST_SECONDS)
-    print("  MiB of memory at rest:", *(f"{memory_mib(it):.0f}" for it in cluster.materializers))
+    memory = [memory_mib(it) for it in cluster.materializers]
+    print("  MiB of memory at rest:", *(f"{it:.0f}" for it in memory))
     print("  MiB of the stores on disk:", *(store_bytes(it) >> 20 for it in cluster.materializers))
     if (arguments.slice_copies or 0) > 1 and len(cluster.materializers) > 1:
         begun = time.monotonic()
         verified = cluster.call("verify", "slices", "-o", "name", "--timeout", "1h", text=True).stdout.strip()
         assert verified in ("equal", "incomplete"), verified  # slices may move again
         print(f"  verify slices: {verified} after {time.monotonic() - begun:.2f} s")
+    return statistics.median(memory)
 
 
 def cost(arguments, work, count, local):
-    """Returns the requests and the records for each entry. `local` has the files for each directory, or is None."""
+    """Returns the `Costs` with this many shards. `local` has the files for each directory, or is None."""
     with cluster_of(arguments.dfsctl, work, count if arguments.grow else len(DIRECTORIES)) as cluster:
         cluster.connect()
         cluster.run("mkdir", *DIRECTORIES)
         divide(cluster, DIRECTORIES[:: len(DIRECTORIES) // count][1:])
         if arguments.slice_copies:
             cluster.run("shard", "copies", arguments.slice_copies, "--wait", "--deadline", "2m")
+        empty = statistics.median(map(memory_mib, cluster.materializers))
         fetched = requests(cluster, for_slices=True)
         cpu, asked, lsn = [cpu_seconds(it) for it in cluster.materializers], requests(cluster), last_lsn(cluster)
         begun, each = time.monotonic(), arguments.creates // len(DIRECTORIES)
@@ -146,11 +156,11 @@ def cost(arguments, work, count, local):
         print(
             f"{count} shards: {made / seconds:,.0f} entries/s; for each {sum(used):.0f} µs of all materializers, "
             f"{max(used):.0f} µs of the busiest, {asked:.2f} requests, {records:.2f} records; "
-            f"memory: median {statistics.median(memory):.0f} MiB, at most {max(memory):.0f} MiB"
+            f"memory: median {statistics.median(memory):.0f} MiB, at most {max(memory):.0f} MiB, {empty:.0f} MiB before the load"
         )
-        print_stores(arguments, cluster, (requests(cluster, for_slices=True) - fetched) / made)
+        rested = measure_stores(arguments, cluster, (requests(cluster, for_slices=True) - fetched) / made)
         cluster.run("verify", "digest")
-        return asked, records
+        return Costs(asked, records, sum(used), rested - empty)
 
 
 def costs(arguments, work):
@@ -163,8 +173,10 @@ def costs(arguments, work):
     for count in (1, 2, 4, 8):
         (work / str(count)).mkdir()
         found.append(cost(arguments, work / str(count), count, local))
-    for figures in zip(*found):
-        assert max(figures) <= 1.1 * figures[0], f"more for each entry than with one shard: {figures}"
+    ratios = Costs(*([it / figures[0] if figures[0] > 0 else math.inf for it in figures] for figures in zip(*found)))
+    for name, figures in ratios._asdict().items():
+        print(f"{name}, as a multiple of one shard:", *(f"{it:.2f}" for it in figures))
+    assert max(ratios.requests + ratios.records) <= 1.1, "more requests or records for each entry than with one shard"
 
 
 def longest_pause(cluster, directory):
