@@ -13,8 +13,10 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const PURGE_DELAY: mi_option_t = 15;
 /// With the default of a second, a materializer keeps about a third more memory. With 0, it needs more CPU.
 const SHORT_PURGE_DELAY_MS: c_long = 25;
-/// A busy process has to get the returned memory again, so this is rare.
-const COLLECT_EVERY: Duration = Duration::from_secs(10);
+/// Twice the default of that delay.
+const COLLECT_EVERY: Duration = Duration::from_secs(2);
+/// One of this many passes ignores the delay, because mimalloc 3.3 can overlook memory that was freed during a pass.
+const FORCE_EVERY: u32 = 15;
 
 /// Sets the options for a process that is only a materializer. The variables of the allocator override them.
 ///
@@ -32,20 +34,15 @@ pub(crate) unsafe fn prefer_less_memory() {
 
 /// Returns freed memory to the kernel, until the process ends. The allocator does this only while it is busy, so a
 /// process would keep the memory of its last burst.
+///
+/// This runs on the workers of the runtime, because a thread can only free its own pages. Any ordinary release of memory
+/// may cause the same work there.
 pub(crate) async fn return_freed_memory(env: Env) {
-    loop {
+    for pass in (1..=FORCE_EVERY).cycle() {
         env.sleep(COLLECT_EVERY).await;
-        env.blocking(collect).await;
+        // SAFETY: any thread may call this at any time. It takes no pointer, and touches only freed memory.
+        unsafe { mi_collect(pass == FORCE_EVERY) };
     }
-}
-
-fn collect() {
-    // The call does nothing on a thread that has never allocated.
-    drop(std::hint::black_box(Box::new(0_u8)));
-    // Otherwise mimalloc 3.3 can overlook memory that was freed during an earlier pass.
-    let is_forced = true;
-    // SAFETY: any thread may call this at any time. It takes no pointer, and touches only freed memory.
-    unsafe { mi_collect(is_forced) };
 }
 
 #[cfg(test)]
