@@ -56,11 +56,6 @@ fn main() -> ExitCode {
         Ok(arguments) => arguments,
         Err(error) => return usage::report(&error).into(),
     };
-    #[allow(unsafe_code, reason = "the allocator has no safe call for it")]
-    if matches!(&arguments.command, Command::Serve(args) if args.is_only(RoleName::Materializer)) {
-        // SAFETY: the log and the runtime have not started, so there is no other thread.
-        unsafe { allocator::prefer_less_memory() };
-    }
     let options = &arguments.options;
     logging::start(lines(&arguments.command), options.quiet, options.verbose);
     raise_limit_of_open_files();

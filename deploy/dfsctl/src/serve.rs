@@ -1,4 +1,5 @@
 //! `dfsctl serve`: runs roles of a cluster in this process, from one configuration.
+use crate::allocator;
 use crate::config::{Set, loaded, sources};
 use crate::system::{self, End, Signals};
 use dfs_cli::options::local_path;
@@ -79,6 +80,9 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome<End> {
         let dir = config.dir.display();
         call.messages.note(&format!("would serve {roles} in {dir}"));
         return Ok(End::Done);
+    }
+    if args.is_only(RoleName::Materializer) {
+        allocator::avoid_huge_pages();
     }
     let mut signals = Signals::catch()?;
     let node = match system::start(call, config, &mut signals).await? {

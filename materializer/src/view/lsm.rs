@@ -12,9 +12,9 @@
 //!
 //! Every snapshot must come from [`Base::of`], or `open_snapshots.rs` may free its rows. The files in `lsm/`
 //! use hidden calls of fjall and lsm-tree, so read their changes before you update either crate.
+mod cache_share;
 mod compaction;
 mod complete_compaction;
-mod memory_share;
 mod open_snapshots;
 mod opening;
 
@@ -26,9 +26,9 @@ use super::{
 };
 use super::{merged, progress};
 use bytes::Bytes;
+use cache_share::CacheShare;
 use dfs_env::{DiskFailure, drop_on_thread, hold_thread};
 use fjall::{AbstractTree, Database, PersistMode, Readable};
-use memory_share::MemoryShare;
 use open_snapshots::OpenSnapshots;
 use opening::open_whole;
 use parking_lot::{Mutex, MutexGuard};
@@ -57,7 +57,7 @@ const ROOM_LOOKS: u32 = 4000;
 /// If a store was poisoned this many times, the next open reads all of it. A worker that reads a damaged table
 /// poisons the store each time, and perhaps nothing else ever reads that table.
 const POISONED_MAX: u64 = 3;
-/// The smallest fraction of its memory that a store uses. One with few slices still has all directories.
+/// The smallest fraction of its caches that a store uses. One with few slices still has all directories.
 const SHARE_MIN: f64 = 0.25;
 
 /// Rows in a separate directory. The store is a cache of the log. A damaged store is moved to another place and the
@@ -115,7 +115,7 @@ struct Store {
     snapshots: OpenSnapshots,
     /// The rows that are read most often: [`Keyspace::remembers`].
     remembered: Remembered,
-    share: MemoryShare,
+    share: CacheShare,
     /// Set if a read finds damage. The next `persist` reports it.
     damaged: AtomicBool,
 }
@@ -182,7 +182,7 @@ impl LsmView {
             open: Some(open),
             snapshots: OpenSnapshots::default(),
             remembered: Remembered::new(),
-            share: MemoryShare::default(),
+            share: CacheShare::default(),
             damaged: AtomicBool::new(false),
         });
         let view = LsmView {
@@ -408,8 +408,8 @@ impl View for LsmView {
         for space in &self.store.spaces {
             self.store.snapshots.free_unread(space);
         }
-        let limited = self.store.share.apply(&self.store);
-        limited.map_err(|error| self.failed(&error))
+        self.store.share.renew_placeholders(&self.store);
+        Ok(())
     }
 
     fn forget(&self, rows: Vec<(Keyspace, Bytes)>) -> Result<(), ViewError> {

@@ -48,18 +48,15 @@ pub(super) fn open_whole(path: &Path, is_temporary: bool) -> Result<(Open, Stamp
     Ok((Open { database, spaces }, stamp))
 }
 
-pub(super) fn memtable_bytes(space: Keyspace) -> u64 {
-    match space {
-        Keyspace::Slots => SLOT_MEMTABLE_BYTES,
-        _ => MEMTABLE_BYTES,
-    }
-}
-
 /// Divides the filters and indexes of all tables that compactions write. Those of a large table do not fit into the cache
 /// as a whole, so every lookup would read and check megabytes. A store keeps the options that it was made with.
 fn keyspace_options(space: Keyspace) -> KeyspaceCreateOptions {
+    let memtable_bytes = match space {
+        Keyspace::Slots => SLOT_MEMTABLE_BYTES,
+        _ => MEMTABLE_BYTES,
+    };
     KeyspaceCreateOptions::default()
-        .max_memtable_size(memtable_bytes(space))
+        .max_memtable_size(memtable_bytes)
         .filter_block_partitioning_policy(PartitioningPolicy::new([false, true]))
         .index_block_partitioning_policy(PartitioningPolicy::new([false, true]))
 }
