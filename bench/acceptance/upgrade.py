@@ -8,6 +8,7 @@ released build must be refused from then on, except for its clients. These must 
 may fail, and both materializers must have the same digest each time.
   bench/acceptance/upgrade.py RELEASED [DFSCTL]      (DFSCTL: target/release/dfsctl)
 """
+import argparse
 import json
 import os
 import pathlib
@@ -19,12 +20,14 @@ import tempfile
 import threading
 import time
 
-from cluster import clean_up_at_sigterm
+from cluster import DFSCTL, clean_up_at_sigterm
 from free_ports import free_ports
 
-RELEASED = os.path.abspath(sys.argv[1])
-OWN = pathlib.Path(__file__).resolve().parents[2] / "target/release/dfsctl"
-NEW = os.path.abspath(sys.argv[2]) if len(sys.argv) > 2 else str(OWN)
+parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+parser.add_argument("released")
+parser.add_argument("dfsctl", nargs="?", default=DFSCTL)
+ARGUMENTS = parser.parse_args()
+RELEASED, NEW = os.path.abspath(ARGUMENTS.released), os.path.abspath(ARGUMENTS.dfsctl)
 PROCESSES = [f"{role}-{number}" for role, count in (("materializer", 2), ("unit", 3), ("sequencer", 3)) for number in range(1, count + 1)]
 WORK = pathlib.Path(tempfile.mkdtemp(prefix="dfs-upgrade-"))
 ENVIRONMENT = {"PATH": os.environ["PATH"], "HOME": str(WORK), "USER": "upgrade", "DFSCTL_CONFIG": str(WORK / "config.toml")}
