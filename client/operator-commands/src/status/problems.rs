@@ -202,14 +202,27 @@ fn not_heard(unit: &v1::UnitRef) -> Problem {
     Problem::of(what).act(act)
 }
 
-/// Returns a problem if another process with its own unit answers at this address.
-fn replaced(seen: &Seen, unit: &v1::UnitRef) -> Option<Problem> {
+/// Returns the unit of another process that answers at the address of this one.
+fn replaced_by(seen: &Seen, unit: &v1::UnitRef) -> Option<u64> {
     let mut others = seen.status.units.iter().map(|(other, _)| other);
     let is_it = |other: &&v1::UnitRef| {
         let is_there = !other.address.is_empty() && other.address == unit.address;
         is_there && other.live && other.node_id != unit.node_id
     };
-    let (id, by) = (unit.unit_id, others.find(is_it)?.unit_id);
+    others.find(is_it).map(|it| it.unit_id)
+}
+
+/// Names a unit that is away, and says where it can be started.
+fn where_to_start(seen: &Seen, unit: &v1::UnitRef) -> String {
+    let (id, address) = (unit.unit_id, &unit.address);
+    match replaced_by(seen, unit) {
+        Some(by) => format!("unit {id} at a new address (unit {by} has {address})"),
+        None => format!("unit {id} at {address}"),
+    }
+}
+
+fn replaced(seen: &Seen, unit: &v1::UnitRef) -> Option<Problem> {
+    let (id, by) = (unit.unit_id, replaced_by(seen, unit)?);
     let what = format!("unit {id} was replaced: unit {by} answers at its address");
     let act = match holds_alone(seen, unit) {
         true => "keep its directory, if it still exists: no other unit that answers has all of its data. Start a process \

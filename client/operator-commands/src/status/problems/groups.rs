@@ -1,6 +1,6 @@
 //! Groups whose extents have too few copies. Those that lack the same are one problem, however many they are. Pure.
 use super::starting::has_just_started;
-use super::{Problem, awaited, disks, room};
+use super::{Problem, awaited, disks, room, where_to_start};
 use crate::status::{Seen, formats};
 use dfs_cli::figures;
 use dfs_wire::format::CHANGES_UNITS;
@@ -365,9 +365,7 @@ fn start_again(seen: &Seen, units: &[u64]) -> String {
     }
     let ids = away.iter().map(|unit| unit.unit_id);
     disks::advice(seen, ids).unwrap_or_else(|| {
-        let named = away
-            .iter()
-            .map(|unit| format!("unit {} at {}", unit.unit_id, unit.address));
+        let named = away.iter().map(|unit| where_to_start(seen, unit));
         let named: Vec<String> = named.collect();
         format!(
             "start the units that are away, with their directories: {}",

@@ -1,6 +1,6 @@
 //! Finds ranges of the log that cannot be read, are lost, or have one copy left. Ranges that lack the same form one
 //! problem. Pure.
-use super::{Problem, disks, groups, outdated};
+use super::{Problem, disks, groups, outdated, where_to_start};
 use crate::status::Seen;
 use dfs_wire::lsns::joined;
 use dfs_wire::v1::{self, StripeReach};
@@ -218,9 +218,7 @@ fn problem(seen: &Seen, lack: &Lack, ranges: Ranges, parts: &BTreeSet<u64>) -> P
             let what = format!(
                 "{lsns} of the log cannot be read: only units {units:?} have them, and they are away"
             );
-            let at = units
-                .iter()
-                .map(|id| format!("unit {id} at {}", address(seen, *id)));
+            let at = units.iter().map(|id| with_place(seen, *id));
             let at: Vec<String> = at.collect();
             let start = || {
                 format!(
@@ -301,10 +299,11 @@ fn lost(seen: &Seen, lsns: &str, last: u64, parts: &BTreeSet<u64>) -> Problem {
     Problem::of(what).act(act)
 }
 
-fn address(seen: &Seen, unit: u64) -> String {
+fn with_place(seen: &Seen, unit: u64) -> String {
     let mut units = seen.status.units.iter();
     let found = units.find(|(own, _)| own.unit_id == unit);
-    found
-        .map(|(own, _)| own.address.clone())
-        .unwrap_or_default()
+    found.map_or_else(
+        || format!("unit {unit}"),
+        |(own, _)| where_to_start(seen, own),
+    )
 }
