@@ -8,7 +8,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// The allocator keeps freed memory for a second. A shorter delay would save more, but it costs a busy process CPU.
 const COLLECT_EVERY: Duration = Duration::from_secs(2);
-/// One of this many passes ignores the delay, because mimalloc 3.3 can overlook memory that was freed during a pass.
+/// Every 15th pass ignores the delay, because mimalloc 3.3 can overlook memory that was freed during a pass.
 const FORCE_EVERY: u32 = 15;
 
 /// A materializer has many small objects on many threads, so huge pages almost double its memory. An operator can still

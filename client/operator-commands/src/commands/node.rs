@@ -24,7 +24,8 @@ pub enum Args {
         after_help = "LAG is the number of records or entries that a member has not applied yet. ONLY COPY \
             names the data that would be lost with a unit, because no other unit that answers has it: LSNs \
             of the log, or extents of files. `?` means that the extents are still being compared, which \
-            takes some seconds.
+            takes some seconds. A spare is a materializer beyond the setting shard_replicas, which only \
+            answers reads. It shows as active while it does not answer.
 
 Examples:
   dfsctl node list

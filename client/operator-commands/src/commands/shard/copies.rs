@@ -108,6 +108,9 @@ fn notes(seen: &Seen, of: Divided, copies: u32) -> impl Iterator<Item = String> 
         let replicas = figures::count(replicas, "replica", "replicas");
         format!("nothing is divided, because the cluster has only {replicas}")
     });
+    let unmet = (u64::from(copies) > replicas).then(|| {
+        format!("dfsctl status reports a problem until the cluster has {copies} replicas")
+    });
     let outside = (spares > 0).then(|| {
         let spares = figures::count(spares as u64, "materializer is", "materializers are");
         format!(
@@ -117,7 +120,9 @@ fn notes(seen: &Seen, of: Divided, copies: u32) -> impl Iterator<Item = String> 
     let why = "with two copies, deletions of extents may wait while a materializer is away, and its buckets are replaced from the log";
     let pair = (of == Divided::BlockMap && copies == 2 && replicas > 2)
         .then(|| format!("{why}; three copies avoid both"));
-    [single, pair, undivided, outside].into_iter().flatten()
+    [single, pair, undivided, unmet, outside]
+        .into_iter()
+        .flatten()
 }
 
 /// Fails if no materializer has a state, because that would look like a cluster without slices.

@@ -28,8 +28,8 @@ pub(super) async fn warn(call: &Call, ends: [&StreamEnd; 2], is_two_way: bool) {
     for (end, found) in ends.into_iter().zip(&mut buckets) {
         if Box::pin(is_prefix(end)).await {
             call.messages.note(&format!(
-                "warning: {} seems to lie inside a bucket. The stream does not send keys that are not paths, and a put of the \
-                 key a/b removes the object a in the other cluster\n  do: if S3 writes there, replicate the whole bucket instead",
+                "warning: {} seems to lie inside a bucket. The stream does not send keys that are not paths, such as p//a, and a \
+                 put of the key a/b removes the object a in the other cluster\n  do: if S3 writes there, replicate the whole bucket instead",
                 shown(end, &end.top)
             ));
         }
