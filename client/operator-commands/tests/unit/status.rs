@@ -287,14 +287,6 @@ fn what_nobody_can_read_of_the_log_is_told_with_who_has_it() {
     assert!(!text.contains("--lost"), "{text}");
     assert_eq!(to_json(&seen)["stripes"][0]["reach"], "away");
 
-    // Another process has the address of one of them.
-    let mut other = seen.status.units[0].clone();
-    (other.0.unit_id, other.0.node_id, other.0.address) = (11, 55, "h8:1".into());
-    seen.status.units.push(other);
-    let text = to_text(&seen, true);
-    let places = "unit 8 at a new address (unit 11 has h8:1), unit 9 at h9:1";
-    assert!(text.contains(places), "{text}");
-
     seen.status.units.truncate(1);
     let mut one = closed_stripe(v1::StripeReach::Readable);
     one.live_holders = vec![8];

@@ -374,6 +374,20 @@ fn a_unit_of_a_process_that_has_just_started_needs_nobody() {
         "unit 8 was replaced: unit 9 answers at its address"
     );
     assert!(found[0].act.ends_with("dfsctl node remove unit/8 --lost"));
+    seen.status.sequencer.stripes = vec![v1::StripeState {
+        stripe: 1,
+        units: vec![seen.status.units[1].0.clone()],
+        write_quorum: 1,
+        first_lsn: 1,
+        last_lsn: 9,
+        closed: true,
+        reach: v1::StripeReach::Away as i32,
+        holders: vec![8],
+        awaited: vec![8],
+        ..Default::default()
+    }];
+    let (all, place) = (problems(&seen), "unit 8 at a new address (unit 9 has h4:1)");
+    assert!(all.iter().any(|it| it.act.contains(place)), "{all:?}");
 }
 
 /// Its directory is an older copy: what it says of units and materializers is as old.
