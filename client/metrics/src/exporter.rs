@@ -4,10 +4,10 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use dfs_rpc::metrics::{Figure, Kind, Metric, Sample};
 use opentelemetry::KeyValue;
-use opentelemetry::metrics::{AsyncInstrument, Meter, MeterProvider};
+use opentelemetry::metrics::{AsyncInstrument, MeterProvider};
 use opentelemetry_sdk::metrics::{Instrument, SdkMeterProvider, Stream};
 use prometheus::{Registry, TextEncoder};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
 /// Each port has one. Its instruments exist only during a scrape, because each reserves memory for all series that it
 /// may get, and only a scrape knows their number.
@@ -23,13 +23,30 @@ impl Exporter {
 
     /// Returns the text for these samples.
     pub fn text(&self, samples: Vec<Sample>) -> String {
-        let (samples, registry) = (Arc::<[Sample]>::from(samples), Registry::new());
-        let provider = provider(&registry, samples.clone());
+        let mut by_name = BTreeMap::<_, Vec<Sample>>::new();
+        for sample in samples {
+            by_name.entry(sample.name).or_default().push(sample);
+        }
+        let series = by_name.iter().map(|(name, all)| (*name, all.len()));
+        let registry = Registry::new();
+        let provider = provider(&registry, series.collect());
         let (meter, mut families) = (provider.meter("dfs"), Vec::new());
         for metric in &self.metrics {
+            let Some(samples) = by_name.remove(metric.name) else {
+                continue;
+            };
             match metric.kind {
                 Kind::Histogram => families.extend(family(metric, &samples)),
-                Kind::Counter | Kind::Gauge => observe(&meter, metric, samples.clone()),
+                Kind::Counter => {
+                    let counter = meter.f64_observable_counter(metric.name);
+                    let counter = counter.with_description(metric.help);
+                    let _observed = counter.with_callback(observing(samples)).build();
+                }
+                Kind::Gauge => {
+                    let gauge = meter.f64_observable_gauge(metric.name);
+                    let gauge = gauge.with_description(metric.help);
+                    let _observed = gauge.with_callback(observing(samples)).build();
+                }
             }
         }
         families.extend(registry.gather());
@@ -48,8 +65,8 @@ impl Exporter {
     }
 }
 
-/// Returns a provider whose instruments have room for exactly these samples. Dropping it ends them.
-fn provider(registry: &Registry, samples: Arc<[Sample]>) -> SdkMeterProvider {
+/// Returns a provider whose instruments have room for this many series, by their names. Dropping it ends them.
+fn provider(registry: &Registry, series: BTreeMap<&'static str, usize>) -> SdkMeterProvider {
     let reader = opentelemetry_prometheus::exporter()
         .with_registry(registry.clone())
         // The names in the table are exported without a change.
@@ -60,37 +77,23 @@ fn provider(registry: &Registry, samples: Arc<[Sample]>) -> SdkMeterProvider {
         .build()
         .expect("the registry is new");
     let sized = move |instrument: &Instrument| {
-        let series = samples.iter().filter(|it| it.name == instrument.name());
-        let stream = Stream::builder().with_cardinality_limit(series.count().max(1));
+        let stream = Stream::builder().with_cardinality_limit(*series.get(instrument.name())?);
         stream.build().ok()
     };
     let builder = SdkMeterProvider::builder().with_reader(reader);
     builder.with_view(sized).build()
 }
 
-/// Creates an instrument that reads the samples with its name.
-fn observe(meter: &Meter, metric: &'static Metric, samples: Arc<[Sample]>) {
-    let observed = move |observer: &dyn AsyncInstrument<f64>| {
-        for sample in samples.iter().filter(|it| it.name == metric.name) {
+/// Returns the callback of an instrument with these samples.
+fn observing(samples: Vec<Sample>) -> impl Fn(&dyn AsyncInstrument<f64>) + Send + Sync {
+    move |observer| {
+        for sample in &samples {
             match sample.figure {
                 Figure::Count(count) => observer.observe(count as f64, &labels(sample)),
                 Figure::Level(level) => observer.observe(level, &labels(sample)),
                 Figure::Spread(_) => {}
             }
         }
-    };
-    match metric.kind {
-        Kind::Counter => {
-            let counter = meter.f64_observable_counter(metric.name);
-            let counter = counter.with_description(metric.help);
-            let _observed = counter.with_callback(observed).build();
-        }
-        Kind::Gauge => {
-            let gauge = meter.f64_observable_gauge(metric.name);
-            let gauge = gauge.with_description(metric.help);
-            let _observed = gauge.with_callback(observed).build();
-        }
-        Kind::Histogram => {} // handled by `histograms`
     }
 }
 

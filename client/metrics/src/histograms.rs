@@ -5,12 +5,11 @@ use prometheus::proto::{Bucket, Histogram, LabelPair, MetricFamily, MetricType};
 
 /// Returns `None` if the histogram has no sample.
 pub(super) fn family(metric: &Metric, samples: &[Sample]) -> Option<MetricFamily> {
-    let samples = samples.iter().filter(|sample| sample.name == metric.name);
     let mut family = MetricFamily::default();
     family.set_name(metric.name.into());
     family.set_help(metric.help.into());
     family.set_field_type(MetricType::HISTOGRAM);
-    family.set_metric(samples.filter_map(as_metric).collect());
+    family.set_metric(samples.iter().filter_map(as_metric).collect());
     (!family.get_metric().is_empty()).then_some(family)
 }
 
