@@ -126,7 +126,7 @@ impl WorstExit {
         *worst = worst.worse(exit);
     }
 
-    pub(crate) fn worst(&self) -> Exit {
+    pub fn worst(&self) -> Exit {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -15,6 +15,7 @@
 //! - `share.rs`: finds the part of a file that head and tail show
 //! - `human.rs`: `-h` for commands that show sizes
 //! - [`copying`]: copies of files and trees, for cp and for the shell of HDFS
+//! - [`safeguard`]: the snapshot that protects files where history is off
 //! - [`ended_streams`]: warns if mv or rm takes the directory of a stream away
 //! - `target.rs`, `local.rs`, `transfer.rs`, `progress.rs`: parts that several commands share
 pub mod acl;
@@ -35,7 +36,7 @@ pub mod mode;
 pub mod predicate;
 mod preview;
 mod progress;
-mod safeguard;
+pub mod safeguard;
 mod share;
 mod sides;
 mod stored_as;

@@ -1,7 +1,7 @@
 //! Protects files where history is off, and tells the user about a snapshot that stays for this (FOLD-U10).
 use crate::target;
 use dfs_cli::moment::Moment;
-use dfs_cli::{Call, Outcome, ResolvedAddress};
+use dfs_cli::{Call, Exit, Outcome, ResolvedAddress};
 use dfs_fs::{Fs, Safeguard};
 use serde_json::Value;
 
@@ -41,7 +41,7 @@ impl Drop for LeftSnapshot<'_> {
 }
 
 /// Protects the copies of one command. A copy from the past may need the bytes of a renamed file that was replaced before it.
-pub(crate) struct Copies<'a> {
+pub struct Copies<'a> {
     safeguard: Safeguard,
     left: LeftSnapshot<'a>,
     /// The number of copies without a result.
@@ -49,7 +49,7 @@ pub(crate) struct Copies<'a> {
 }
 
 impl<'a> Copies<'a> {
-    pub(crate) fn new(call: &'a Call) -> Copies<'a> {
+    pub fn new(call: &'a Call) -> Copies<'a> {
         Copies {
             safeguard: Safeguard::default(),
             left: LeftSnapshot::new(call),
@@ -57,7 +57,8 @@ impl<'a> Copies<'a> {
         }
     }
 
-    pub(crate) async fn begin(
+    /// Must come before each copy that may replace something.
+    pub async fn begin(
         &mut self,
         from: &ResolvedAddress,
         to: &ResolvedAddress,
@@ -77,13 +78,16 @@ impl<'a> Copies<'a> {
     }
 
     /// Notes the numbers of entries that a copy has changed, and of those that have failed.
-    pub(crate) fn count(&mut self, changed: u64, failed: u64) {
+    pub fn count(&mut self, changed: u64, failed: u64) {
         self.open = self.open.saturating_sub(1);
         self.safeguard.count(changed, failed);
     }
 
-    /// Deletes the snapshot, unless only a part was copied.
-    pub(crate) async fn end(mut self, fs: &Fs) -> Outcome {
+    /// Deletes the snapshot, unless only a part was copied. Every failure that the command has reported counts, because a
+    /// mistyped source may need the bytes that another copy has replaced.
+    pub async fn end(mut self, fs: &Fs) -> Outcome {
+        let has_failed = self.left.call.exit.worst() != Exit::Done;
+        self.safeguard.count(0, u64::from(has_failed));
         if self.open == 0 {
             Box::pin(self.safeguard.end(fs)).await?;
             self.left.set(self.safeguard.name());

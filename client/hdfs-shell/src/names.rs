@@ -15,7 +15,9 @@ use dfs_file_commands::attributes::{self, Below};
 use dfs_file_commands::ended_streams::warn_after;
 use dfs_file_commands::local::Local;
 use dfs_file_commands::mode::Mode;
+use dfs_file_commands::safeguard::Copies;
 use dfs_fs::{AttrChange, Entry, When};
+use futures::lock::Mutex;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 
@@ -245,13 +247,16 @@ pub(super) async fn cp(call: &Call, mut words: Words) -> ShellResult {
     }
     let several = several(call, &sources).await?;
     let target = &target(call, &last, several).await?;
+    let copies = Mutex::new(Copies::new(call));
+    let shared = &copies;
     resolve::each_location(call, "cp", &sources, |location| async move {
         match location {
-            Location::Cluster(from) => copy(call, from, target, how).await,
+            Location::Cluster(from) => Box::pin(copy(call, from, target, how, shared)).await,
             Location::Local(from) => put_one(call, "cp", from.path.as_os_str(), target, how).await,
         }
     })
-    .await
+    .await?;
+    Ok(copies.into_inner().end(&target.path.place.fs).await?)
 }
 
 /// The symlinks on the way to a directory of the past may lead elsewhere by now, so only its path counts.
@@ -262,7 +267,13 @@ async fn is_inside(to: &ResolvedAddress, from: &ResolvedAddress) -> Outcome<bool
     })
 }
 
-async fn copy(call: &Call, from: Path, target: &Target, how: CopyFlags) -> ShellResult {
+async fn copy(
+    call: &Call,
+    from: Path,
+    target: &Target,
+    how: CopyFlags,
+    copies: &Mutex<Copies<'_>>,
+) -> ShellResult {
     let to = target.path_of(from.place.at.name().unwrap_or_default())?;
     refuse_two_clusters(call, &from, &to).await?;
     let seen = from.stat().await?;
@@ -273,14 +284,15 @@ async fn copy(call: &Call, from: Path, target: &Target, how: CopyFlags) -> Shell
         );
         return Err(Complaint::of(why));
     }
-    copy_into(
-        call,
-        "cp",
-        Transfer::Copy(from.into(), to),
-        seen.is_directory(),
-        how,
-    )
-    .await
+    let (mut copies, is_directory) = (copies.lock().await, seen.is_directory());
+    if how.force && (target.is_directory || is_directory) {
+        copies.begin(&from.place, &to.place, is_directory).await?;
+    }
+    let transfer = Transfer::Copy(from.into(), to);
+    let copied = copy_into(call, "cp", transfer, is_directory, how).await;
+    // A copy that has failed may have changed something too. `Copies::end` counts the failures.
+    copies.count(1, 0);
+    copied
 }
 
 pub(super) async fn truncate(call: &Call, mut words: Words) -> ShellResult {

@@ -207,6 +207,36 @@ fn renamed_files_survive_a_restore_and_its_undo_where_history_is_off() {
 }
 
 #[test]
+fn renamed_files_survive_a_copy_of_hdfs_where_history_is_off() {
+    let system = with_files();
+    let copy = |at: u64, sources: &str| {
+        system.run(format!("--at {at} hdfs dfs -cp -f {sources} /db/").split(' '))
+    };
+    system.steps("mkdir /db; retention set /db --history off; put a /other/f");
+    let before = lsn(&system.steps("put many/10/f /db/a; put many/11/f /db/z"));
+    // The first source replaces the file that the last one needs.
+    system.steps("mv /db/a /db/old; mv /db/z /db/a");
+    let copied = copy(before, "/db/a /other /db/z");
+    assert_eq!(copied.code, 0, "{}", copied.stderr);
+    assert_eq!(safeguarded(&system, before), 1);
+    assert!(system.steps("gc run; cat /db/z") == "11".repeat(35_000));
+    // A mistyped source keeps the snapshot, so the corrected command finds its bytes.
+    system.steps("mv -f /db/z /db/a");
+    assert_eq!(copy(before, "/db/a /db/zz").code, 1);
+    let name = system.steps("gc run; snapshot list -o name");
+    assert_eq!(copy(before, "/db/z").code, 0);
+    assert!(system.steps("cat /db/z") == "11".repeat(35_000));
+    system.steps(&format!("snapshot delete {}", name.trim()));
+    // So does a failure below a directory.
+    system.steps("rm /db/other/f; mkdir /db/other/f; put many/12/f /db/a");
+    let copied = copy(before, "/db/a /other");
+    assert_eq!(copied.code, 1, "{}", copied.stderr);
+    let name = system.steps("gc run; snapshot list -o name");
+    let kept = system.steps(&format!("cat /db/a@snap/{}", name.trim()));
+    assert!(kept == "12".repeat(35_000));
+}
+
+#[test]
 fn a_partial_undo_keeps_what_it_removes_where_history_is_off() {
     let system = with_files();
     let first =
