@@ -91,6 +91,7 @@ pub(crate) fn entry(
         policy: None,
         compression: None,
         history: None,
+        was_history_never_off: false,
         ruled: None,
         hole_bytes: hole_bytes(value),
     };

@@ -1,4 +1,4 @@
-//! Keeps the present files while an undo or a restore works where history is off (FOLD-U10).
+//! Keeps the present files while an undo, a restore or a copy from the past works where history is off (FOLD-U10).
 //!
 //! There, contents are freed as soon as one step removes them, although a later step may need them, or may be skipped.
 
@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use dfs_wire::Refusal;
 use dfs_wire::v1::{NamedPinKind, PinId, PinOptions};
+use futures::TryStreamExt;
 use futures::future::try_join_all;
 
 use crate::address::Address;
@@ -25,6 +26,7 @@ pub struct Safeguard {
 }
 
 /// An entry that a step may remove or overwrite.
+#[derive(Clone)]
 pub(super) struct Threatened {
     pub(super) at: Address,
     pub(super) is_directory: bool,
@@ -41,19 +43,35 @@ impl Threatened {
 }
 
 impl Safeguard {
-    /// Must come before a copy from the past to this target. Policies further down do not count.
+    /// Must come before a copy from the past to this target. If history may be off further down, it lists the target.
     pub async fn cover_copy(
         &mut self,
         fs: &Fs,
         at: &Address,
         is_directory: bool,
     ) -> Result<(), Refusal> {
+        if fs.dry_run || self.snapshot.is_some() {
+            return Ok(());
+        }
+        // A symlink has no policy, and the copy follows those on its way.
+        let direct = unless_refused(Box::pin(fs.without_links(at, When::Head)).await)?;
+        let at = direct.as_ref().unwrap_or(at);
         let target = Threatened {
             at: at.clone(),
             is_directory,
             when: When::Head,
         };
-        self.cover(fs, "copy", vec![target]).await
+        let mut found = first_off(fs, vec![target]).await?;
+        if found.is_none()
+            && is_directory
+            && unless_refused(Box::pin(fs.may_history_be_off()).await)? != Some(false)
+        {
+            found = Box::pin(first_off_below(fs, at)).await?;
+        }
+        if let Some(entry) = found {
+            self.snapshot = make(fs, "copy", &entry).await?;
+        }
+        Ok(())
     }
 
     /// Notes the numbers of entries that a copy has changed, and of those that have failed.
@@ -71,22 +89,13 @@ impl Safeguard {
         &mut self,
         fs: &Fs,
         verb: &str,
-        mut entries: Vec<Threatened>,
+        entries: Vec<Threatened>,
     ) -> Result<(), Refusal> {
         if fs.dry_run || self.snapshot.is_some() {
             return Ok(());
         }
-        let mut directories = BTreeSet::new();
-        entries.retain(|it| directories.insert(it.directory()));
-        for entries in entries.chunks(AT_ONCE) {
-            let mut asked = Vec::new();
-            for entry in entries {
-                asked.push(is_ever_off(fs, entry.directory(), entry.when));
-            }
-            if let Some(first) = try_join_all(asked).await?.iter().position(|is_off| *is_off) {
-                self.snapshot = make(fs, verb, &entries[first]).await?;
-                break;
-            }
+        if let Some(entry) = first_off(fs, entries).await? {
+            self.snapshot = make(fs, verb, &entry).await?;
         }
         Ok(())
     }
@@ -103,6 +112,47 @@ impl Safeguard {
         }
         Ok(())
     }
+}
+
+/// Returns the first of these entries for which history is off.
+async fn first_off(fs: &Fs, mut entries: Vec<Threatened>) -> Result<Option<Threatened>, Refusal> {
+    let mut directories = BTreeSet::new();
+    entries.retain(|it| directories.insert(it.directory()));
+    for entries in entries.chunks(AT_ONCE) {
+        let mut asked = Vec::new();
+        for entry in entries {
+            asked.push(is_ever_off(fs, entry.directory(), entry.when));
+        }
+        if let Some(first) = try_join_all(asked).await?.iter().position(|is_off| *is_off) {
+            return Ok(Some(entries[first].clone()));
+        }
+    }
+    Ok(None)
+}
+
+/// Does the same for the files below a directory. Only those with extents count: contents in records keep their history.
+async fn first_off_below(fs: &Fs, top: &Address) -> Result<Option<Threatened>, Refusal> {
+    let mut walk = fs.walk(top, When::Head);
+    let (mut files, mut last_parent) = (Vec::new(), None);
+    while let Some(walked) = unless_refused(walk.try_next().await)?.flatten() {
+        // All files of a directory have the same policy.
+        if walked.entry.extents == 0 || last_parent == Some(walked.entry.parent) {
+            continue;
+        }
+        last_parent = Some(walked.entry.parent);
+        files.push(Threatened {
+            at: walked.address,
+            is_directory: false,
+            when: When::Head,
+        });
+        if files.len() == AT_ONCE {
+            let found = first_off(fs, std::mem::take(&mut files)).await?;
+            if found.is_some() {
+                return Ok(found);
+            }
+        }
+    }
+    first_off(fs, files).await
 }
 
 /// Asks for then and for now, because an undo may move the directory back, or set its policy back.

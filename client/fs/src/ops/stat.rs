@@ -128,6 +128,18 @@ impl Fs {
         Err(refusal.found(answered.entry.kind.into()))
     }
 
+    /// Returns false if history is certainly on in all directories.
+    pub(super) async fn may_history_be_off(&self) -> Result<bool, Refusal> {
+        let wanted = Wanted {
+            policy: true,
+            ..Wanted::default()
+        };
+        let root = self
+            .stat_with(&Address::default(), When::Head, wanted)
+            .await?;
+        Ok(!root.was_history_never_off)
+    }
+
     /// Returns the directories with a quota or object lock at and above an entry, the nearest one first.
     pub async fn ruled_directories(
         &self,
@@ -293,7 +305,7 @@ impl Fs {
             mut value,
         } = answer.await.map_err(|refusal| of_path(refusal, at))?;
         let (content_offset, policies) = (value.content_offset, Policies::of(&value));
-        let ruled = value.ruled.take();
+        let (ruled, was_history_never_off) = (value.ruled.take(), value.was_history_never_off);
         let entry = Entry::from_wire(*value)?;
         // Released materializers look only at the name.
         if known.is_some_and(|known| known.inode != entry.inode) {
@@ -303,6 +315,7 @@ impl Fs {
             entry,
             content_offset,
             policies,
+            was_history_never_off,
             ruled,
         };
         Ok(Seen {
@@ -352,6 +365,7 @@ struct Answered {
     /// The offset in the file at which the first extent of the content begins.
     content_offset: u64,
     policies: Policies,
+    was_history_never_off: bool,
     ruled: Option<Box<v1::RuledDirectories>>,
 }
 

@@ -237,6 +237,30 @@ fn renamed_files_survive_a_copy_of_hdfs_where_history_is_off() {
 }
 
 #[test]
+fn renamed_files_survive_a_copy_if_history_is_off_below_its_target_or_behind_a_link() {
+    let system = with_files();
+    system.steps("mkdir -p /top/db; ln -s /top/db /link; put many/10/f /top/db/a");
+    let before = lsn(&system.steps("put many/11/f /top/db/tables/z"));
+    let sync = format!("sync --delete /top@{before} /top");
+    let rename = "mv /top/db/tables /top/db/oops";
+    system.steps(&format!("{rename}; {sync}"));
+    assert_eq!(safeguarded(&system, before), 0);
+    system.steps(&format!(
+        "retention set /top/db --history off; {rename}; {sync}"
+    ));
+    assert_eq!(safeguarded(&system, before), 1);
+    let last = lsn(&system.steps("cp /top/db/a /top/db/old"));
+    for copy in [
+        format!("cp /top@{last} /top"),
+        format!("cp /top/db/a@{last} /top/db/tables@{last} /link/"),
+    ] {
+        system.steps(&format!("mv -f /top/db/tables/z /top/db/a; {copy}"));
+        assert!(system.steps("gc run; cat /top/db/tables/z") == "11".repeat(35_000));
+    }
+    assert_eq!(safeguarded(&system, before), 3);
+}
+
+#[test]
 fn a_partial_undo_keeps_what_it_removes_where_history_is_off() {
     let system = with_files();
     let first =
