@@ -7,7 +7,7 @@ use std::fmt;
 use std::os::unix::ffi::OsStrExt;
 
 /// A parsed address. `path` has the names joined by `/`, without one at the beginning or the end. The root is empty.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Address {
     /// The names before the path, outermost first: nothing, `name:`, or `profile:tree:`.
     pub prefixes: Vec<String>,

@@ -99,6 +99,19 @@ impl Call {
         Ok(files)
     }
 
+    /// Returns the address of the root of a branch in the cluster in use. It names the profile, because a single prefix may
+    /// mean a profile. `None`: the cluster has no profile, and the name of the branch is that of a profile.
+    pub fn root_of_branch(&self, name: &str) -> Outcome<Option<Address>> {
+        let in_use = self.connections.named(self.connections.profile_in_use())?;
+        if in_use.is_none() && profile::exists(name)? {
+            return Ok(None);
+        }
+        Ok(Some(Address {
+            prefixes: in_use.into_iter().chain([name.to_owned()]).collect(),
+            ..Address::default()
+        }))
+    }
+
     /// A mistyped profile leads to the cluster in use. Its failure must not seem to be that of the intended one.
     fn note_no_profile(&self, typed: &Address, branch: Option<&str>) {
         if let Some(name) = branch.filter(|_| typed.prefixes.len() == 1) {

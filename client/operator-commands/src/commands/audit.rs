@@ -2,14 +2,17 @@
 //!
 //! - `history.rs`: reads changes from the log; `change.rs`: says what a mutation did
 //! - `events.rs`: collects the audit streams of all processes; `reads.rs`: turns the audit of reads on and off
-//! - `paths.rs`: makes whole paths from inodes; `rows.rs`: prints the results
+//! - `paths.rs`: makes whole paths from inodes; `names.rs`: makes addresses of them; `rows.rs`: prints the results
 mod change;
 mod events;
 mod history;
+mod names;
 mod paths;
 mod reads;
 mod rows;
 
+use dfs_cli::ResolvedAddress;
+use dfs_cli::address::Address;
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::moment::{self, Moment};
@@ -73,6 +76,8 @@ enum Command {
 
 /// Selects the rows.
 struct Query {
+    /// The address as the user typed it; the root if there is none.
+    typed: Address,
     /// Without a slash at either end; `None`: no limit on paths.
     path: Option<Vec<u8>>,
     /// The tree of the changes; `None`: all trees.
@@ -107,13 +112,14 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     if let Some(Command::Reads(args)) = args.command {
         return reads::run(call, args).await;
     }
-    let at = match args.address.or(args.path) {
-        Some(typed) => Some(address_of(call, typed).await?),
-        None => None,
+    let (typed, at) = match args.address.or(args.path) {
+        Some(typed) => place_of(call, typed).await.map(|it| (it.typed, it.at))?,
+        None => (Address::default(), dfs_fs::Address::default()),
     };
     // The root of the main tree is no limit.
-    let at = at.filter(|at| !at.is_root() || at.tree() != dfs_fs::MAIN_TREE);
+    let at = Some(at).filter(|at| !at.is_root() || at.tree() != dfs_fs::MAIN_TREE);
     let query = Query {
+        typed,
         tree: at.as_ref().map(dfs_fs::Address::tree),
         path: at.filter(|at| !at.is_root()).map(|at| at.path().to_vec()),
         by: args.by,
@@ -138,7 +144,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
 }
 
 /// Resolves an address, and selects its cluster.
-async fn address_of(call: &Call, typed: OsString) -> Outcome<dfs_fs::Address> {
+async fn place_of(call: &Call, typed: OsString) -> Outcome<ResolvedAddress> {
     let place = call.place_unresolved(typed).await?;
     if let Some(moment) = place.typed.moment {
         let what = format!("cannot audit {}", place.typed);
@@ -146,10 +152,10 @@ async fn address_of(call: &Call, typed: OsString) -> Outcome<dfs_fs::Address> {
         let advice = "Use --since and --until; if the @ is part of the name, write @@";
         return Err(Failure::usage(what, why, advice));
     }
-    if let Some(profile) = place.profile {
+    if let Some(profile) = place.profile.clone() {
         call.connections.use_profile(profile);
     }
-    Ok(place.at)
+    Ok(place)
 }
 
 #[cfg(test)]

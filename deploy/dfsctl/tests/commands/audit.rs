@@ -78,6 +78,11 @@ fn quotas_shards_and_reads_of_branches_have_their_rows() {
     system.steps("branch create x; security on; audit reads on; ls x:/q");
     assert!(system.steps("audit --reads x:/q").contains("in the branch"));
     assert_eq!(system.steps("audit --reads /q -o name"), "");
+    system.steps("mkdir x:/a@@b; ls x:/a@@b");
+    for (words, name) in [("x:/a@@b", "x:/a@@b"), ("/", "dev:x:/a@@b")] {
+        let printed = system.steps(&format!("audit --reads {words} -o name"));
+        assert!(printed.lines().any(|line| line == name), "{printed}");
+    }
 }
 
 #[test]

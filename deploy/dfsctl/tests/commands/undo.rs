@@ -332,6 +332,16 @@ fn names_for_other_commands_keep_their_profile_and_branch() {
             assert_eq!(printed.trim(), address, "{command}");
         }
     }
+    for address in ["/f", "dev:/f", "x:/f", "dev:x:/f"] {
+        let printed = system.ok(["audit", address, "--limit", "1", "-o", "name"]);
+        assert_eq!(printed.trim(), address);
+    }
+    // Without a path, the audit has the rows of all trees.
+    let made = lsn(&system.steps("mkdir x:/d"));
+    let audit = format!("audit --since {made} --until {made} -o name");
+    assert_eq!(system.steps(&audit), "dev:x:/d\n");
+    system.steps("branch delete x");
+    assert_eq!(system.steps(&audit), format!("{made}\n"));
 }
 
 #[test]

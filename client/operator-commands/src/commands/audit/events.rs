@@ -1,5 +1,6 @@
 //! Collects the audit streams of all processes, and merges them by time. It keeps one page of each in memory.
 use super::Query;
+use super::names::Names;
 use super::paths::{Directories, Spot, is_within};
 use super::rows::{Doer, Rows, add_tree, cell};
 use crate::status::gather::patiently;
@@ -99,6 +100,10 @@ pub(super) async fn show(call: &Call, query: &Query, kind: AuditKind) -> Outcome
         AuditKind::Read => Rows::new(call, query, "ReadList", &COLUMNS[..3]),
         AuditKind::Cluster => Rows::new(call, query, "ClusterEventList", &COLUMNS[..3]),
     };
+    let names = match kind {
+        AuditKind::Read => Names::read(call, &cluster.fs, query).await?,
+        AuditKind::Refused | AuditKind::Cluster => Names::default(),
+    };
     let (mut paths, mut more) = (ReadPaths::default(), false);
     while let Some((source, mut event)) = take_oldest(&mut sources) {
         Box::pin(source.fill(call, &cluster)).await;
@@ -116,7 +121,7 @@ pub(super) async fn show(call: &Call, query: &Query, kind: AuditKind) -> Outcome
         if more {
             break;
         }
-        rows.push(event.lsn, item(&source.address, &event, kind))?;
+        rows.push(event.lsn, item(&source.address, &event, kind, &names))?;
     }
     rows.end(0, more)?;
     if more {
@@ -246,7 +251,7 @@ impl ReadPaths {
     }
 }
 
-fn item(process: &str, event: &AuditEvent, kind: AuditKind) -> Item {
+fn item(process: &str, event: &AuditEvent, kind: AuditKind, names: &Names) -> Item {
     let doer = Doer::of_event(event);
     let (mut json, mut cells) = (doer.fields(), doer.cells());
     json["process"] = process.into();
@@ -259,7 +264,11 @@ fn item(process: &str, event: &AuditEvent, kind: AuditKind) -> Item {
         json["why"] = event.why.as_str().into();
         cells.push(cell(&event.why));
     }
-    let name = event.object.clone().into_bytes();
+    let path = event.object.as_bytes().strip_prefix(b"/");
+    let name = match kind {
+        AuditKind::Read => names.of(event.tree, path, event.lsn),
+        AuditKind::Refused | AuditKind::Cluster => event.object.clone().into_bytes(),
+    };
     Item { json, name, cells }
 }
 

@@ -1,6 +1,7 @@
 //! Reads the changes of users from the log, with the paths that they had at that moment.
 use super::Query;
 use super::change::{self, Change};
+use super::names::Names;
 use super::paths::{Directories, Path, Spot, is_within};
 use super::rows::{Doer, Rows, add_tree};
 use crate::commands::log::{self, Placed};
@@ -10,7 +11,7 @@ use dfs_cli::json::put_bytes;
 use dfs_cli::moment::Moment;
 use dfs_cli::output::{Column, Item};
 use dfs_cli::remote::Cluster;
-use dfs_cli::{address, calendar, figures, quote};
+use dfs_cli::{calendar, figures, quote};
 use dfs_fs::{Fs, When};
 use dfs_wire::Code;
 use std::ops::{ControlFlow, Range};
@@ -30,6 +31,7 @@ pub(super) async fn show(call: &Call, query: &Query) -> Outcome {
     let mut finder = Finder {
         fs: &cluster.fs,
         query,
+        names: Names::read(call, &cluster.fs, query).await?,
         directories: Directories::default(),
         without_path: 0,
     };
@@ -114,6 +116,7 @@ async fn last_at(fs: &Fs, moment: Moment, last: u64) -> Outcome<u64> {
 struct Finder<'a> {
     fs: &'a Fs,
     query: &'a Query,
+    names: Names,
     directories: Directories,
     /// The number of changes of which nobody can say whether they are below the path of the query.
     without_path: u64,
@@ -146,7 +149,7 @@ impl Finder<'_> {
                 let to = self.path(change.to.as_ref(), placed).await?;
                 let found = Found { change, at, to };
                 if self.is_selected(&found) {
-                    items.push(item(placed, &found));
+                    items.push(item(placed, &found, &self.names));
                 }
             }
             if let Some(kind) = &mutation.kind {
@@ -182,7 +185,7 @@ impl Finder<'_> {
     }
 }
 
-fn item(placed: &Placed, found: &Found) -> Item {
+fn item(placed: &Placed, found: &Found, names: &Names) -> Item {
     let Found { change, at, to } = found;
     let doer = Doer::of_record(&placed.record, placed.log_time_us);
     let mut json = doer.fields();
@@ -212,9 +215,7 @@ fn item(placed: &Placed, found: &Found) -> Item {
     cells.extend([placed.lsn.to_string(), change.action.to_owned()]);
     cells.extend([paths.join(" -> "), detail]);
     cells.push(operation.unwrap_or_else(|| "-".into()));
-    let name = match at.as_ref().and_then(Path::whole) {
-        Some(path) => address::escape(path),
-        None => placed.lsn.to_string().into_bytes(),
-    };
+    let whole = at.as_ref().and_then(Path::whole);
+    let name = names.of(placed.record.tree(), whole, placed.lsn);
     Item { json, name, cells }
 }
