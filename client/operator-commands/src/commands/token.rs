@@ -1,11 +1,12 @@
 //! `dfsctl token`: issues and revokes short-lived tokens.
 mod issuer;
 
-use super::access::{Report, parse_lifetime};
+use super::access::{self, Report, parse_lifetime};
 use clap::Subcommand;
 use dfs_cli::calendar;
 use dfs_cli::call::Call;
-use dfs_cli::failure::Outcome;
+use dfs_cli::failure::{Failure, Outcome};
+use dfs_wire::access::TOKEN_US_MAX;
 use dfs_wire::v1::access_change::Change;
 use serde_json::json;
 use std::time::Duration;
@@ -58,10 +59,28 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     }
 }
 
+/// Checks the arguments of a dry run. The cluster cannot check a request for a token without issuing it.
+async fn check(call: &Call, user: &str, lifetime: Duration) -> Outcome {
+    let what = "cannot issue a token";
+    if lifetime > Duration::from_micros(TOKEN_US_MAX) {
+        let why = "its lifetime must be at most 24 hours";
+        let advice = "For a longer time, use a key from `dfsctl key create`";
+        return Err(Failure::usage(what, why, advice));
+    }
+    if !user.is_empty() {
+        return access::user(&access::read(call).await?.value, user).map(drop);
+    }
+    let caller = call.connections.connector().await?.identified().await?;
+    if caller.name.is_empty() {
+        let why = "no user is named, and the caller has not signed in";
+        return Err(Failure::usage(what, why, "Add the name of the user"));
+    }
+    Ok(())
+}
+
 async fn issue(call: &Call, user: &str, lifetime: Duration) -> Outcome {
-    let fs = call.connections.cluster().await?.fs;
-    let done = fs.issue_token(user, lifetime).await?;
     if call.options.dry_run {
+        Box::pin(check(call, user, lifetime)).await?;
         let report = Report {
             kind: "Token",
             name: "",
@@ -70,6 +89,8 @@ async fn issue(call: &Call, user: &str, lifetime: Duration) -> Outcome {
         };
         return report.print(call, 0);
     }
+    let fs = call.connections.cluster().await?.fs;
+    let done = fs.issue_token(user, lifetime).await?;
     let (id, token) = (done.key_id, done.secret);
     let fields =
         json!({ "id": id, "token": token, "expires_us": done.expires_us, "dry_run": false });

@@ -92,6 +92,10 @@ fn changes_of_members_and_issued_tokens_are_in_the_stream() {
     system.ok(["security", "on"]);
     system.ok(["user", "add", "alice"]);
     let token = system.ok(["token", "issue", "alice"]);
+    // A dry run issues no token, so it has no row.
+    system.steps("token issue alice --dry-run; token issue --dry-run");
+    system.refused(3, ["token", "issue", "bob", "--dry-run"]);
+    system.refused(2, ["token", "issue", "--lifetime", "2days", "--dry-run"]);
     system.ok(["node", "drain", "unit/4", "--no-wait"]);
     system.ok(["node", "drain", "unit/4", "--undo"]);
     let printed = system.ok(["audit", "--cluster", "--json"]);
@@ -103,6 +107,8 @@ fn changes_of_members_and_issued_tokens_are_in_the_stream() {
         panic!("too few rows: {printed}");
     };
     assert_eq!(issued["action"], "issue token", "{printed}");
+    let tokens = rows.iter().filter(|row| row["action"] == "issue token");
+    assert_eq!(tokens.count(), 1, "{printed}");
     let object = issued["object"].as_str().expect("text");
     assert!(object.ends_with(" for alice"), "{object}");
     for (row, action) in [(drained, "drain"), (cancelled, "cancel drain")] {
