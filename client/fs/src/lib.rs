@@ -141,6 +141,6 @@ pub use replication::{
 };
 pub use session::{Fate, Journal, Sent, Succession};
 pub use unfinished::{UNFINISHED_PIECE_BYTES, UNFINISHED_PREFIX, is_unfinished};
-pub use walk::Walked;
+pub use walk::{Reached, Walked};
 pub use watch::{News, Notice, Notices, Watcher};
 pub use when::{Consistency, When};

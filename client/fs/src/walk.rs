@@ -5,10 +5,11 @@ pub(crate) mod sorted;
 
 use std::collections::VecDeque;
 
+use bytes::Bytes;
 use dfs_env::Task;
 use dfs_rpc::trace::carried;
 use dfs_wire::{Code, Refusal};
-use futures::stream::{self, BoxStream, StreamExt};
+use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 
 use crate::address::Address;
 use crate::entry::{Entry, Page, Seen};
@@ -30,10 +31,42 @@ pub struct Walked {
     pub lsn: u64,
 }
 
+/// An entry of [`Fs::walk_deep`].
+#[derive(Clone, Debug)]
+pub struct Reached {
+    /// If the path is too long for an address, this one begins at the inode of a directory above the entry.
+    pub walked: Walked,
+    /// The path of that directory; otherwise empty.
+    base_path: Bytes,
+}
+
+impl Reached {
+    /// Returns the whole path, in the form of [`Address::path`]. It begins where the address of the walk begins.
+    pub fn path(&self) -> Vec<u8> {
+        whole_path(&self.base_path, &self.walked.address)
+    }
+}
+
+fn whole_path(base_path: &[u8], at: &Address) -> Vec<u8> {
+    match base_path.is_empty() {
+        true => at.path().to_vec(),
+        false => [base_path, at.path()].join(&b'/'),
+    }
+}
+
+/// Says what a walk does at a path that is too long for an address. A rename of a directory can make such paths.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LongPaths {
+    Refused,
+    ByInode,
+}
+
 /// A directory that is still to be listed, or the rest of it after a name.
 #[derive(Clone)]
 struct Todo {
     directory: Address,
+    /// As in [`Reached`].
+    base_path: Bytes,
     after: Vec<u8>,
     /// The depth of its entries.
     depth: usize,
@@ -50,8 +83,9 @@ struct Walk {
     /// The greatest depth: names at a greater distance from the root are not listed.
     depth_max: usize,
     contents: Contents,
+    long_paths: LongPaths,
     listing: VecDeque<Task<Listing>>,
-    ready: VecDeque<Walked>,
+    ready: VecDeque<Reached>,
     /// The refusal of the first directory that the user may not list.
     denied: Option<Refusal>,
 }
@@ -59,7 +93,7 @@ struct Walk {
 impl Fs {
     /// Returns all entries below `at`, without `at` itself; nothing if it is no directory. A directory comes before
     /// its entries. Apart from that, the order is not defined. If the user may not list a directory, the stream ends with
-    /// `Denied` after all other entries.
+    /// `Denied` after all other entries. It ends with `Invalid` at a path that is too long for an address.
     pub fn walk(&self, at: &Address, when: When) -> BoxStream<'static, Result<Walked, Refusal>> {
         self.walk_to(at, when, usize::MAX)
     }
@@ -71,7 +105,8 @@ impl Fs {
         when: When,
         depth_max: usize,
     ) -> BoxStream<'static, Result<Walked, Refusal>> {
-        self.walk_with(at, when, depth_max, Contents::Nothing)
+        let walk = self.walk_with(at, when, depth_max, Contents::Nothing, LongPaths::Refused);
+        walk.map_ok(|it| it.walked).boxed()
     }
 
     /// Does the same with the extents of files in [`Entry::content`]. Files in thousands of extents come without it: ask
@@ -82,7 +117,27 @@ impl Fs {
         when: When,
         depth_max: usize,
     ) -> BoxStream<'static, Result<Walked, Refusal>> {
-        self.walk_with(at, when, depth_max, Contents::Extents)
+        let walk = self.walk_with(at, when, depth_max, Contents::Extents, LongPaths::Refused);
+        walk.map_ok(|it| it.walked).boxed()
+    }
+
+    /// Does the same as [`Fs::walk`], but also reaches the entries whose paths are too long for an address. The cluster finds
+    /// a directory by its inode only in the first 4,096 levels, so an even deeper tree can end the stream with `NotFound`.
+    pub fn walk_deep(
+        &self,
+        at: &Address,
+        when: When,
+    ) -> BoxStream<'static, Result<Reached, Refusal>> {
+        self.walk_with(at, when, usize::MAX, Contents::Nothing, LongPaths::ByInode)
+    }
+
+    /// Does the same with the extents of files, like [`Fs::walk_with_extents`].
+    pub fn walk_deep_with_extents(
+        &self,
+        at: &Address,
+        when: When,
+    ) -> BoxStream<'static, Result<Reached, Refusal>> {
+        self.walk_with(at, when, usize::MAX, Contents::Extents, LongPaths::ByInode)
     }
 
     fn walk_with(
@@ -91,7 +146,8 @@ impl Fs {
         when: When,
         depth_max: usize,
         contents: Contents,
-    ) -> BoxStream<'static, Result<Walked, Refusal>> {
+        long_paths: LongPaths,
+    ) -> BoxStream<'static, Result<Reached, Refusal>> {
         let begun = (self.clone(), at.clone(), when);
         let walk = stream::once(async move {
             let (fs, at, when) = begun;
@@ -104,28 +160,30 @@ impl Fs {
                 when,
                 todo: vec![Todo {
                     directory: at,
+                    base_path: Bytes::new(),
                     after: Vec::new(),
                     depth: 1,
                 }],
                 depth_max,
                 contents,
+                long_paths,
                 listing: VecDeque::new(),
                 ready: VecDeque::new(),
                 denied: None,
             };
             Ok::<_, Refusal>(stream::try_unfold(walk, |mut walk| async move {
-                Ok(walk.next().await?.map(|walked| (walked, walk)))
+                Ok(walk.next().await?.map(|reached| (reached, walk)))
             }))
         });
-        futures::TryStreamExt::try_flatten(walk).boxed()
+        walk.try_flatten().boxed()
     }
 }
 
 impl Walk {
-    async fn next(&mut self) -> Result<Option<Walked>, Refusal> {
+    async fn next(&mut self) -> Result<Option<Reached>, Refusal> {
         loop {
-            if let Some(walked) = self.ready.pop_front() {
-                return Ok(Some(walked));
+            if let Some(reached) = self.ready.pop_front() {
+                return Ok(Some(reached));
             }
             self.start();
             let Some(first) = self.listing.front_mut() else {
@@ -170,21 +228,32 @@ impl Walk {
                 ..listed.clone()
             });
         }
-        let lsn = page.lsn;
+        let (lsn, directory) = (page.lsn, &listed.directory);
+        // The entries of the page share it, because it can be very long.
+        let mut own_path: Option<Bytes> = None;
         for entry in page.value.entries {
-            let address = listed.directory.join(&entry.name)?;
+            let (address, base_path) = match directory.join(&entry.name) {
+                Err(_) if self.long_paths == LongPaths::ByInode => {
+                    let path = own_path
+                        .get_or_insert_with(|| whole_path(&listed.base_path, directory).into());
+                    (Address::place_of(directory.tree(), &entry), path.clone())
+                }
+                joined => (joined?, listed.base_path.clone()),
+            };
             if entry.is_directory() && entry.children > 0 && listed.depth < self.depth_max {
                 self.todo.push(Todo {
                     directory: address.clone(),
+                    base_path: base_path.clone(),
                     after: Vec::new(),
                     depth: listed.depth + 1,
                 });
             }
-            self.ready.push_back(Walked {
+            let walked = Walked {
                 address,
                 entry,
                 lsn,
-            });
+            };
+            self.ready.push_back(Reached { walked, base_path });
         }
         Ok(())
     }

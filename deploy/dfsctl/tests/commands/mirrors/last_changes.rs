@@ -29,6 +29,46 @@ fn a_rewind_exports_the_files_that_an_undo_has_brought_back() {
 }
 
 #[test]
+fn a_verification_and_a_rewind_reach_paths_that_a_rename_has_made_too_long() {
+    let (east, west) = pair();
+    let chain = vec!["n".repeat(250); 9].join("/");
+    // The path of `near` has 4,096 bytes. That fits into an address, but not into the export.
+    let near = format!("d/{chain}/e/{}/{}", &chain[..7 * 251 - 1], "f".repeat(76));
+    let far = format!("d/{chain}/e/{chain}/far");
+    assert_eq!(near.len(), 4096);
+    let before_move = |path: &str| path[chain.len() + 2..].to_owned();
+    east.steps(&format!(
+        "mkdir -p /d/{chain} /e/{chain}; cp /first /e/{chain}/common"
+    ));
+    let moved = lsn(&ok(&east, &format!("mv /e /d/{chain}/e")));
+    follows(&west, moved);
+    assert_eq!(west.json("repl verify west")["contents"]["files"], 2);
+
+    ok(&west, "repl promote west -y --force");
+    east.steps(&format!(
+        "mv /d/{chain}/e /e; cp /first {}; cp /first {}; mv /e /d/{chain}/e",
+        before_move(&near),
+        before_move(&far)
+    ));
+    let rewind = format!("repl rewind east --peer {} -y --export x", address(&west));
+    let ended = east.run(rewind.split(' '));
+    assert_eq!(ended.code, 0, "{}", ended.stderr);
+    assert!(
+        ended.stderr.contains("x/long has 2 files"),
+        "{}",
+        ended.stderr
+    );
+    let read = |name: String| std::fs::read_to_string(east.path(&name)).expect("exported");
+    for (number, path) in [(1, near), (2, far)] {
+        assert_eq!(
+            read(format!("x/long/{number}.path")),
+            format!("files/{path}")
+        );
+        assert!(read(format!("x/long/{number}")) == "first".repeat(50_000));
+    }
+}
+
+#[test]
 fn a_demotion_names_an_archive_that_lacks_a_change_of_a_branch() {
     let (east, west) = pair();
     let archive = east.path("archive");

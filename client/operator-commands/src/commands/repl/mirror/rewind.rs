@@ -22,6 +22,11 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+/// The longest path that Linux accepts.
+const LOCAL_PATH_BYTES_MAX: usize = 4095;
+/// The directory of the export for the files whose paths there would be longer.
+const LONG: &str = "long";
+
 #[derive(clap::Args, Debug)]
 pub struct Args {
     #[command(flatten)]
@@ -176,6 +181,8 @@ struct Export<'a> {
 #[derive(Default)]
 struct Met {
     written: u64,
+    /// The number of written files that are in [`LONG`].
+    long: u64,
     unreadable: u64,
     /// The inodes and LSNs of the versions in the main tree.
     in_main: BTreeSet<(u64, u64)>,
@@ -241,6 +248,13 @@ impl Export<'_> {
             let top = self.dir.join("branches").join(&pin.name);
             Box::pin(self.files(tree, top, &mut met)).await?;
         }
+        if met.long > 0 {
+            self.call.messages.note(&format!(
+                "note: {} has {} with paths that are too long for this machine; NUMBER.path has the path of the file NUMBER",
+                self.dir.join(LONG).display(),
+                figures::count(met.long, "file", "files")
+            ));
+        }
         if met.unreadable > 0 {
             if !self.gives_up_lost {
                 let files = figures::count(met.unreadable, "file", "files");
@@ -280,10 +294,11 @@ impl Export<'_> {
     /// of the main tree. Others that it has inherited are written, because the main tree no longer has them.
     async fn files(&self, tree: u64, top: PathBuf, met: &mut Met) -> Outcome {
         let when = When::Lsn(self.lsns.end - 1);
-        let mut walk = self.fs.walk(&Address::root(tree), when);
+        let mut walk = self.fs.walk_deep(&Address::root(tree), when);
         // An undo brings a directory back without changing the entries below it.
         let mut new_directories = BTreeSet::new();
-        while let Some(found) = walk.try_next().await? {
+        while let Some(reached) = walk.try_next().await? {
+            let found = &reached.walked;
             let entry = &found.entry;
             let is_changed = entry.lsn >= self.lsns.start;
             if !is_changed && !new_directories.contains(&entry.parent) {
@@ -302,14 +317,25 @@ impl Export<'_> {
             } else if met.in_main.contains(&version) {
                 continue;
             }
-            let path = top.join(OsStr::from_bytes(found.address.path()));
+            let wanted = top.join(OsStr::from_bytes(&reached.path()));
+            let is_long = wanted.as_os_str().len() > LOCAL_PATH_BYTES_MAX;
+            let path = match is_long {
+                true => self.dir.join(LONG).join((met.long + 1).to_string()),
+                false => wanted.clone(),
+            };
             match Box::pin(self.file(&found.address, when, path.clone())).await? {
-                None => met.written += 1,
+                None => {
+                    if is_long {
+                        self.write_path(&path, &wanted)?;
+                        met.long += 1;
+                    }
+                    met.written += 1;
+                }
                 Some(loss) => {
                     std::fs::remove_file(&path).map_err(|e| Failure::local("remove", &path, &e))?;
                     let what = format!(
                         "cannot export {}",
-                        quote::shown(path.as_os_str().as_bytes())
+                        quote::shown(wanted.as_os_str().as_bytes())
                     );
                     dfs_cli::say(&format!("{what}: {}", loss.get().why));
                     met.unreadable += 1;
@@ -317,6 +343,14 @@ impl Export<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Writes beside a file in [`LONG`] which path it should have had in the export.
+    fn write_path(&self, file: &Path, wanted: &Path) -> Outcome {
+        let inner = wanted.strip_prefix(self.dir).unwrap_or(wanted);
+        let mut beside = Written::create(file.with_extension("path"))?;
+        beside.push(inner.as_os_str().as_bytes())?;
+        beside.end()
     }
 
     /// Returns true if a directory existed before these records, at any path. If that state is gone, the peer must have it.

@@ -3,7 +3,7 @@
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::{Exit, figures};
-use dfs_fs::{Address, Branch, Fs, MAIN_TREE, Walked, When};
+use dfs_fs::{Address, Branch, Fs, MAIN_TREE, Reached, Walked, When};
 use dfs_wire::v1::{NamedPinKind, StateCause};
 use dfs_wire::{Code, Refusal, v1};
 use futures::stream::BoxStream;
@@ -105,11 +105,11 @@ impl<'a> Place<'a> {
     }
 
     /// In other places most versions are known already, so their extents are not listed.
-    fn walk(&self, fs: &Fs) -> BoxStream<'static, Result<Walked, Refusal>> {
+    fn walk(&self, fs: &Fs) -> BoxStream<'static, Result<Reached, Refusal>> {
         let (root, when) = (Address::root(self.tree), When::Lsn(self.lsn));
         match self.is_present() {
-            true => fs.walk_with_extents(&root, when, usize::MAX),
-            false => fs.walk(&root, when),
+            true => fs.walk_deep_with_extents(&root, when),
+            false => fs.walk_deep(&root, when),
         }
     }
 
@@ -218,16 +218,18 @@ struct Reader<'a> {
 impl Reader<'_> {
     async fn read_place(&self, place: &Place<'_>, tally: &mut Tally) -> Result<(), Refusal> {
         let version = |found: &Walked| (found.entry.inode, found.entry.lsn);
-        let files = place.walk(self.fs).try_filter(|found| {
+        let files = place.walk(self.fs).try_filter(|reached| {
+            let found = &reached.walked;
             let is_known = !place.is_present() && self.versions.borrow().contains(&version(found));
             future::ready(found.entry.is_file() && !is_known)
         });
-        let reads = files.map_ok(|found| async move {
-            let outcome = Box::pin(self.read_file(&found)).await;
-            Ok::<_, Refusal>((found, outcome))
+        let reads = files.map_ok(|reached| async move {
+            let outcome = Box::pin(self.read_file(&reached.walked)).await;
+            Ok::<_, Refusal>((reached, outcome))
         });
         let mut reads = reads.try_buffer_unordered(FILES_AT_ONCE).boxed_local();
-        while let Some((found, outcome)) = reads.try_next().await? {
+        while let Some((reached, outcome)) = reads.try_next().await? {
+            let found = &reached.walked;
             match outcome {
                 Ok(_) if place.is_present() => tally.bytes += found.entry.size,
                 Ok(bytes) => tally.bytes += bytes,
@@ -235,23 +237,23 @@ impl Reader<'_> {
                 Err(refusal) if refusal.state_cause() == StateCause::HistoryOff => continue,
                 Err(refusal) if refusal.is_data_loss() && !place.is_deleted(self.fs).await? => {
                     tally.unreadable += 1;
-                    self.report(place, &found.address, refusal);
+                    self.report(place, &reached.path(), refusal);
                 }
                 Err(refusal) => return Err(refusal),
             }
             tally.files += 1;
             if self.remembers {
-                self.versions.borrow_mut().insert(version(&found));
+                self.versions.borrow_mut().insert(version(found));
             }
         }
         Ok(())
     }
 
-    fn report(&self, place: &Place<'_>, path: &Address, refusal: Refusal) {
-        let name = self.name;
+    fn report(&self, place: &Place<'_>, path: &[u8], refusal: Refusal) {
+        let (name, path) = (self.name, String::from_utf8_lossy(path));
         self.call.failed(&Failure {
             exit: Exit::Violation,
-            what: format!("cannot read {}{path}{}", place.prefix, place.suffix),
+            what: format!("cannot read {}/{path}{}", place.prefix, place.suffix),
             advice: format!("Fetch it from the source again: dfsctl repl verify {name} --repair"),
             ..Failure::from(refusal)
         });
