@@ -14,6 +14,7 @@ mod fairness;
 mod full_disks;
 mod linearizable;
 mod long_lists;
+mod long_paths;
 mod merged;
 mod patience;
 mod ranges;

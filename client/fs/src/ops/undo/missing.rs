@@ -169,8 +169,10 @@ pub(super) struct Hiding(BTreeSet<u64>);
 impl Hiding {
     pub(super) async fn add(&mut self, fs: &Fs, copy: &UndoStep) -> Result<(), Refusal> {
         self.0.insert(copy.inode);
-        let mut at = Address::in_tree(copy.tree, &copy.path_after)?;
         let when = When::Lsn(place_of(copy).0);
+        let Some(mut at) = address_of(fs, copy.tree, &copy.path_after, when).await? else {
+            return Ok(());
+        };
         while let Some(found) = unless_refused(Box::pin(fs.stat(&at, when)).await)?
             && found.parent != 0
             && self.0.insert(found.parent)
@@ -204,8 +206,13 @@ impl Hiding {
             return Ok(false);
         }
         let entry_at = |path: &Bytes, lsn: u64| {
-            let at = Address::in_tree(step.tree, path);
-            async move { unless_refused(Box::pin(fs.stat(&at?, When::Lsn(lsn))).await) }
+            let (path, when) = (path.clone(), When::Lsn(lsn));
+            async move {
+                match address_of(fs, step.tree, &path, when).await? {
+                    Some(at) => unless_refused(Box::pin(fs.stat(&at, when)).await),
+                    None => Ok(None),
+                }
+            }
         };
         let lsn = place_of(step).0;
         if step.kind() == UndoKind::Rename {
@@ -252,6 +259,32 @@ pub(super) fn is_removal(step: &UndoStep) -> bool {
     step.kind() == UndoKind::Delete
 }
 
+/// Returns an address for the path of a step. If the path is too long, it begins at the inode of a directory above the entry.
+/// Returns `None` if the user cannot find that directory.
+async fn address_of(
+    fs: &Fs,
+    tree: u64,
+    path: &[u8],
+    when: When,
+) -> Result<Option<Address>, Refusal> {
+    if let Ok(at) = Address::in_tree(tree, path) {
+        return Ok(Some(at));
+    }
+    let mut at = Address::root(tree);
+    let names: Vec<&[u8]> = path.split(|byte| *byte == b'/').collect();
+    for name in names {
+        if let Ok(next) = at.join(name) {
+            at = next;
+            continue;
+        }
+        let Some(directory) = unless_refused(Box::pin(fs.stat(&at, when)).await)? else {
+            return Ok(None);
+        };
+        at = Address::below(tree, directory.inode, name)?;
+    }
+    Ok(Some(at))
+}
+
 /// Returns the files at and below a path with their inodes, as far as the user can still read them.
 async fn files_at(
     fs: &Fs,
@@ -264,17 +297,21 @@ async fn files_at(
     if path.is_empty() {
         return Ok(files);
     }
-    let (at, when) = (Address::in_tree(tree, path)?, When::Lsn(lsn));
+    let when = When::Lsn(lsn);
+    let Some(at) = address_of(fs, tree, path, when).await? else {
+        return Ok(files);
+    };
     let Some(top) = unless_refused(Box::pin(fs.stat(&at, when)).await)? else {
         return Ok(files);
     };
     if !top.is_directory() {
         return Ok(vec![(top.inode, Summary::of(&top))]);
     }
-    let mut walk = fs.walk(&at, when);
+    let mut walk = fs.walk_deep(&at, when);
     while let Some(found) = unless_refused(walk.try_next().await)?.flatten() {
-        if !found.entry.is_directory() {
-            files.push((found.entry.inode, Summary::of(&found.entry)));
+        let entry = &found.walked.entry;
+        if !entry.is_directory() {
+            files.push((entry.inode, Summary::of(entry)));
         }
     }
     Ok(files)
