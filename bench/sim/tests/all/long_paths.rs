@@ -3,7 +3,9 @@
 
 use std::ops::RangeInclusive;
 
-use dfs_fs::{Address, Fs, UndoFilter, UndoTarget, When, WriteOptions, source_of};
+use dfs_fs::{
+    Address, Code, Fs, RestoreChange, UndoFilter, UndoTarget, When, WriteOptions, source_of,
+};
 use dfs_sim::quiet_with;
 
 const SEED: u64 = 1;
@@ -84,5 +86,48 @@ fn an_undo_keeps_a_copy_if_it_or_its_original_has_a_long_path() {
         put(&fs, "/d", "in the way").await;
         assert_eq!(undo(&fs, first..=last).await.1, ["/copy"]);
         assert!(Box::pin(fs.stat(&at("/copy"), When::Head)).await.is_ok());
+    });
+}
+
+#[test]
+fn a_restore_skips_a_long_path_and_continues() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        processes.until_newest_format().await;
+        make_halves(&fs).await;
+        Box::pin(fs.mkdir(&at("/d/z"), None, false)).await.unwrap();
+        put(&fs, "/d/z/last", "last").await;
+        let when = When::Lsn(join_halves(&fs).await);
+        let mut restore = Box::pin(fs.restore(&at("/d"), when, &at("/r")))
+            .await
+            .unwrap();
+        let mut skipped = Vec::new();
+        while let Some(steps) = Box::pin(restore.next_steps()).await.unwrap() {
+            for step in steps {
+                if let RestoreChange::Skipped(refusal) = step.change {
+                    skipped.push((step.at, refusal.code()));
+                }
+            }
+        }
+        let chain = chain();
+        let fitting = format!("{chain}/e/{}", &chain[..7 * 251]);
+        assert_eq!(skipped, [(at(&format!("/r/{fitting}")), Code::Invalid)]);
+        assert!(
+            Box::pin(fs.stat(&at("/r/z/last"), When::Head))
+                .await
+                .is_ok()
+        );
+
+        // These are the steps of the advice.
+        Box::pin(fs.create_branch("old", when, false))
+            .await
+            .unwrap();
+        let tree = Box::pin(fs.branch("old")).await.unwrap().tree;
+        let old = |path: &str| Address::in_tree(tree, path).unwrap();
+        let (from, to) = (old(&format!("/d/{fitting}")), old("/short"));
+        Box::pin(fs.rename(&from, &to, true)).await.unwrap();
+        let (from, to) = (old(&format!("/short/{}/f", &chain[7 * 251..])), at("/f"));
+        Box::pin(fs.copy(&from, When::Head, &to, true))
+            .await
+            .unwrap();
     });
 }

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use dfs_wire::limits::PATH_BYTES_MAX;
 use dfs_wire::v1::mutate;
 use dfs_wire::{Code, Refusal, v1};
 use futures::stream::{self, StreamExt, TryStreamExt};
@@ -36,7 +37,8 @@ pub enum RestoreChange {
     Restored,
     /// It did not exist then. A directory is removed with everything below it.
     Removed,
-    /// The user may not restore it, its contents were not kept, or it was changed during the restore.
+    /// The user may not restore it, its contents were not kept, or it was changed during the restore. If its path is too
+    /// long for an address, the code is `Invalid`, and the step has the address of its directory.
     Skipped(Refusal),
 }
 
@@ -374,9 +376,13 @@ impl Restoring {
                 }
             }
         }
-        let mut pairs = Vec::with_capacity(by_name.len());
+        let (mut pairs, mut progress) = (Vec::with_capacity(by_name.len()), Progress::default());
         for (name, [past, present]) in by_name {
-            let (from, to) = (paths.from.join(&name)?, paths.to.join(&name)?);
+            let (Ok(from), Ok(to)) = (paths.from.join(&name), paths.to.join(&name)) else {
+                let refusal = too_long(&paths.to, &name, past.as_ref());
+                progress.note(paths, RestoreChange::Skipped(refusal), 0);
+                continue;
+            };
             pairs.push(Pair {
                 paths: Paths { from, to },
                 past,
@@ -392,11 +398,25 @@ impl Restoring {
             self.fs.open_to_owner(&paths.to, &directory).await;
         }
         let rest = end.map(|end| Task::List(paths.clone(), end));
-        Ok(Progress {
-            steps: Vec::new(),
-            tasks: rest.into_iter().chain([Task::Entries(pairs)]).collect(),
-        })
+        progress.tasks = rest.into_iter().chain([Task::Entries(pairs)]).collect();
+        Ok(progress)
     }
+}
+
+/// A rename of a directory can make such a path. `RestoreEntry` has only paths from the root, so it cannot name the entry.
+fn too_long(directory: &Address, name: &[u8], past: Option<&Entry>) -> Refusal {
+    let what = format!(
+        "cannot compare or restore {directory}/{}",
+        String::from_utf8_lossy(name)
+    );
+    let why = format!("its earlier or its new path has more than {PATH_BYTES_MAX} bytes");
+    let advice = match past {
+        Some(_) => {
+            "Create a branch at that moment, move the directory to a shorter path there, and copy the entry from it"
+        }
+        None => "It did not exist then. Move its directory to a shorter path, and remove it there",
+    };
+    Refusal::new(Code::Invalid, what, why).advice(advice)
 }
 
 /// Returns whether a directory gives others no more permissions than it did, while its owner can still list it.
