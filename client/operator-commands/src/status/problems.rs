@@ -10,6 +10,7 @@
 //! - `outdated.rs`: units that wait for a person to choose their directory
 //! - `backups.rs`: scheduled backups that fail, are behind, or are damaged
 //! - `pins.rs`: pins that lag, or exceed their budgets; snapshots that fill the disks; streams that fail
+//! - `removal.rs`: materializers that may have the last copy of a state
 //! - `room.rs`: too few members, or full ones
 //! - `sequencers.rs`: a missing leader, and voters that are away
 //! - `slices.rs`: slices and buckets with too few running materializers
@@ -25,6 +26,7 @@ pub(crate) mod log;
 mod mirror;
 mod outdated;
 mod pins;
+pub(crate) mod removal;
 mod room;
 mod sequencers;
 pub(crate) mod slices;
@@ -34,8 +36,9 @@ use super::gather::is_replaced;
 use super::slices::{Divided, Slices};
 use super::{Seen, drains};
 use dfs_cli::figures;
-use dfs_wire::roles::{RoleName, ShardRole};
+use dfs_wire::roles::RoleName;
 use dfs_wire::{Code, Refusal, v1};
+use removal::{Irreplaceable, irreplaceable};
 pub(crate) use room::{more_space, reported, unmet_settings};
 use starting::{has_just_started, is_opening};
 
@@ -519,16 +522,23 @@ fn is_primary_out_of_reach(materializers: &Materializers) -> bool {
 /// A replica does not take over from an owner that may come back; removing the owner says that it will not.
 fn successor(seen: &Seen) -> String {
     let all = || seen.status.materializers.iter();
-    let removal = |(member, _): &(v1::Member, _)| {
-        format!("dfsctl node remove materializer/{}", member.node_id)
-    };
+    let removal = |(member, _): &(v1::Member, _)| removal::command(seen, member.node_id);
+    let risk = |member: &v1::Member| irreplaceable(seen, member.node_id);
     let replaced = Vec::from_iter(all().filter(|(_, answer)| is_replaced(answer)).map(removal));
     let away = Vec::from_iter(all().filter(|(member, _)| member.gone).map(removal));
-    if all().any(|(it, answer)| answer.is_err() && irreplaceable(seen, it.node_id).is_some()) {
+    if all()
+        .any(|(it, answer)| answer.is_err() && matches!(risk(it), Some(Irreplaceable::Known(_))))
+    {
         "start the materializers and log units that are away or were replaced, with their old directories".into()
     } else if super::spares::run_alone(seen) && away.len() > replaced.len() {
         let removals = away.join(" && ");
         format!("start those that are away; if all are lost, let a spare take over: {removals}")
+    } else if all().any(|(it, answer)| is_replaced(answer) && risk(it).is_some()) {
+        let removals = replaced.join(" && ");
+        format!(
+            "start the materializers that were replaced, with their old directories; only if these are lost, let another \
+             one take over: {removals}"
+        )
     } else if !replaced.is_empty() {
         let removals = replaced.join(" && ");
         format!(
@@ -555,12 +565,7 @@ fn unwell(
                 "materializer of node {id} was replaced: {}",
                 refusal.get().why
             ),
-            match irreplaceable(seen, id) {
-                Some(why) => {
-                    format!("start it with its old directory, if that still exists: {why}")
-                }
-                None => format!("remove it from the cluster: dfsctl node remove materializer/{id}"),
-            },
+            replaced_advice(seen, id),
         ),
         Err(_) if disks::failing("", "", reply).is_some() => {
             let name = format!("the materializer of node {id}");
@@ -570,17 +575,10 @@ fn unwell(
             let what = format!("the materializer of node {id} is opening its data");
             return Some(Problem::of(what).stops(is_silent(&seen.status.materializers)));
         }
-        Err(refusal) => {
-            let otherwise = format!("dfsctl node remove materializer/{id}");
-            let act = match irreplaceable(seen, id) {
-                Some(why) => format!(
-                    "start its process at {} again, and do not remove it: {why}",
-                    member.address
-                ),
-                None => again(&member.address, &otherwise),
-            };
-            (format!("materializer of node {id}: {refusal}"), act)
-        }
+        Err(refusal) => (
+            format!("materializer of node {id}: {refusal}"),
+            silent_advice(seen, member),
+        ),
         Ok(reply) if reply.awaits_log => (
             format!("materializer of node {id} waits for the {}", reply.halted),
             format!(
@@ -605,25 +603,30 @@ fn unwell(
     Some(Problem::of(what).act(act))
 }
 
-/// Describes the state that may be lost if a materializer is removed.
-pub(crate) fn irreplaceable(seen: &Seen, node_id: u64) -> Option<String> {
-    last_tree(seen, node_id).or_else(|| slices::irreplaceable(seen, node_id))
+/// Advises what to do about a materializer whose address another process has.
+fn replaced_advice(seen: &Seen, id: u64) -> String {
+    let start = "start it with its old directory, if that still exists";
+    let removal = removal::command(seen, id);
+    match irreplaceable(seen, id) {
+        Some(Irreplaceable::Known(why)) => format!("{start}: {why}"),
+        Some(Irreplaceable::Unchecked(why)) => {
+            format!("{start}: {why}; only if the directory is lost: {removal}")
+        }
+        None => format!("remove it from the cluster: {removal}"),
+    }
 }
 
-/// Says why a materializer that is away may have the last tree: no other one has caught up, and the log has a gap.
-/// The sequencer protects the last running replica itself. A mirror keeps no state in its materializers.
-fn last_tree(seen: &Seen, node_id: u64) -> Option<String> {
-    let all = || seen.status.materializers.iter();
-    let has_tree = |it: &v1::MaterializerStatusAnswer| {
-        let serves = it.halted.is_empty() && it.shard_role() != Some(ShardRole::CatchingUp);
-        it.doubt.is_empty() && (serves || it.applied_lsn >= seen.last_lsn())
-    };
-    let is_away = all().any(|(member, reply)| member.node_id == node_id && reply.is_err());
-    let is_last = is_away && !all().any(|(_, reply)| reply.as_ref().is_ok_and(has_tree));
-    let lsns = log::unreadable(seen);
-    (is_last && !lsns.is_empty() && !seen.members().is_mirror).then(|| {
-        format!("it may have the last copy of the tree, and {lsns} of the log cannot be read")
-    })
+/// Advises what to do about a materializer that does not answer.
+fn silent_advice(seen: &Seen, member: &v1::Member) -> String {
+    let start = format!("start its process at {} again", member.address);
+    let removal = removal::command(seen, member.node_id);
+    match irreplaceable(seen, member.node_id) {
+        Some(Irreplaceable::Known(why)) => format!("{start}, and do not remove it: {why}"),
+        Some(Irreplaceable::Unchecked(why)) => {
+            format!("{start}: {why}; only if its directory is lost: {removal}")
+        }
+        None => again(&member.address, &removal),
+    }
 }
 
 /// Advises how to replace a materializer. Its directory may hold the only remaining state, so it is kept until

@@ -1,5 +1,6 @@
 //! Tests what `status` says when no primary answers: it was replaced, it is out of reach, or a spare could take over.
-use super::super::problems::{irreplaceable, problems};
+use super::super::problems::problems;
+use super::super::problems::removal::irreplaceable;
 use super::super::{Seen, to_text};
 use super::{closed_stripe, seen, whats};
 use dfs_fs::Refusal;

@@ -1,4 +1,6 @@
 //! Tests which reports of slices are a problem.
+use super::super::problems::problems;
+use super::super::problems::removal::{self, Irreplaceable};
 use super::super::problems::slices::{irreplaceable, unreadable};
 use super::super::slices::{Divided, Slices};
 use super::super::{Health, Seen, health};
@@ -239,5 +241,73 @@ fn the_last_holder_is_needed_while_the_snapshot_of_a_trimmed_log_is_unreadable()
             ..Default::default()
         }];
         assert_eq!(irreplaceable(&seen, 2).is_some(), is_needed);
+    }
+}
+
+/// Returns a cluster whose two holders are away. Node 0 runs outside the replica set, and the snapshot seems readable.
+fn without_primary(trim_lsn: u64) -> Seen {
+    let mut seen = holding([&[], &[0, 1], &[0]]);
+    seen.status.materializers[0].1.as_mut().unwrap().role = "replica".into();
+    kill(&mut seen, 1);
+    kill(&mut seen, 2);
+    seen.status.sequencer.stripes = vec![v1::StripeState {
+        units: vec![seen.status.units[0].0.clone()],
+        write_quorum: 1,
+        ..Default::default()
+    }];
+    seen.status.sequencer.history = Some(v1::HistoryAnswer {
+        trim_lsn,
+        snapshots: vec![v1::SnapshotRow::default()],
+        ..Default::default()
+    });
+    seen
+}
+
+fn advice(seen: &Seen, what: &str) -> String {
+    let mut found = problems(seen).into_iter();
+    found.find(|it| it.what.starts_with(what)).unwrap().act
+}
+
+#[test]
+fn without_a_primary_the_last_holder_of_a_trimmed_log_must_be_given_up() {
+    let risk = |seen: &Seen, id| removal::irreplaceable(seen, id);
+    assert_eq!(risk(&without_primary(1), 1), None);
+    let mut seen = without_primary(5);
+    assert!(matches!(risk(&seen, 1), Some(Irreplaceable::Unchecked(_))));
+    assert_eq!(risk(&seen, 0), None);
+    let way_out = "directory is lost: dfsctl node remove materializer/1 --give-up shard:0";
+    assert!(advice(&seen, "materializer of node 1").ends_with(way_out));
+    seen.status.materializers[1].1 = Err(Refusal::new(Code::Absent, "node 1", "it is replaced"));
+    assert!(advice(&seen, "materializer of node 1").ends_with(way_out));
+    seen.status.materializers[0].1.as_mut().unwrap().role = "primary".into();
+    assert_eq!(risk(&seen, 1), None);
+
+    // Without slices, the materializer that runs has the whole tree.
+    let mut seen = without_primary(5);
+    seen.status.materializers[0].1.as_mut().unwrap().slices = None;
+    assert_eq!(risk(&seen, 1), None);
+}
+
+#[test]
+fn a_spare_can_take_over_from_lost_holders() {
+    let missing = "no materializer is the primary";
+    for (trim_lsn, flag) in [(1, ""), (5, " --give-up shard:0")] {
+        let remove = |id: u64| format!("dfsctl node remove materializer/{id}{flag}");
+        let both = format!("{} && {}", remove(1), remove(2));
+        let mut seen = without_primary(trim_lsn);
+        let act = advice(&seen, missing);
+        assert!(act.ends_with(&format!("spare take over: {both}")), "{act}");
+
+        // A replica takes over by itself, and then checks the snapshot.
+        seen.status.materializers[0].0.replica_of = vec![0];
+        assert!(advice(&seen, missing).starts_with("wait some seconds"));
+
+        seen.status.materializers[0].0.replica_of.clear();
+        for (_, answer) in &mut seen.status.materializers[1..] {
+            *answer = Err(Refusal::new(Code::Absent, "a node", "it is replaced"));
+        }
+        let act = advice(&seen, missing);
+        assert!(act.ends_with(&both), "{act}");
+        assert_eq!(act.contains("only if these are lost"), trim_lsn > 1);
     }
 }

@@ -8,7 +8,7 @@ use super::row::{Row, State, rows};
 use crate::status::Seen;
 use crate::status::gather::{gather, gather_from_leader, patiently};
 use crate::status::problems::groups::alone_without;
-use crate::status::problems::irreplaceable;
+use crate::status::problems::removal::{Irreplaceable, irreplaceable, state_name};
 use crate::status::slices::{Divided, Slices};
 use dfs_cli::ask;
 use dfs_cli::call::Call;
@@ -19,7 +19,7 @@ use dfs_rpc::leading::Dial;
 use dfs_rpc::roles::Sequencer;
 use dfs_wire::v1::admin_answer::Answer;
 use dfs_wire::v1::admin_request::Op;
-use dfs_wire::{CONTROL_SHARD, Code, Refusal, v1};
+use dfs_wire::{Code, Refusal, v1};
 use serde_json::json;
 use std::io::{IsTerminal, stdin};
 use std::sync::Arc;
@@ -259,8 +259,7 @@ async fn check_loss(group: &Group<'_>, name: &Named, args: &Args) -> Outcome<v1:
     let (Named::Materializer(id) | Named::Node(id)) = *name else {
         return Ok(loss);
     };
-    // The sequencer has the same name for the last state, so one `--give-up` passes both checks.
-    let state = format!("shard:{CONTROL_SHARD}");
+    let state = state_name();
     let seen = match gather_from_leader(&call.env, &group.connector, call.options.timeout()).await {
         Ok(seen) => seen,
         Err(_) if args.give_up.as_ref() == Some(&state) && !call.options.dry_run => {
@@ -271,12 +270,13 @@ async fn check_loss(group: &Group<'_>, name: &Named, args: &Args) -> Outcome<v1:
             return Err(refusal.naming(what).into());
         }
     };
-    let Some(why) = irreplaceable(&seen, id) else {
+    let Some(risk) = irreplaceable(&seen, id) else {
         for note in last_slices(&seen, name, id) {
             call.messages.note(&note);
         }
         return Ok(loss);
     };
+    let (why, advice) = explain(risk);
     let may_continue = match &args.give_up {
         Some(given) => *given == state,
         None => stdin().is_terminal(),
@@ -284,8 +284,6 @@ async fn check_loss(group: &Group<'_>, name: &Named, args: &Args) -> Outcome<v1:
     if !may_continue && !call.options.dry_run {
         let why = format!("{why}; its name is {state}");
         let refusal = Refusal::new(Code::State, format!("node {id}"), why);
-        let advice = "Start the log units that dfsctl status names. If they are lost, start this materializer with \
-                      its directory, and run this twice: dfsctl log snapshot";
         return Err(refusal.advice(advice).into());
     }
     Ok(match loss.told.is_empty() {
@@ -296,6 +294,25 @@ async fn check_loss(group: &Group<'_>, name: &Named, args: &Args) -> Outcome<v1:
         },
         false => loss,
     })
+}
+
+/// Returns the reason and the advice for a refused removal.
+fn explain(risk: Irreplaceable) -> (String, String) {
+    match risk {
+        Irreplaceable::Known(why) => {
+            let advice = "Start the log units that dfsctl status names. If they are lost, start this materializer with \
+                          its directory, and run this twice: dfsctl log snapshot";
+            (why, advice.to_owned())
+        }
+        Irreplaceable::Unchecked(why) => {
+            let advice = format!(
+                "Start the materializers that are away, and try again when one is the primary. Only if the directory of \
+                 this one is lost, add --give-up {}",
+                state_name()
+            );
+            (why, advice)
+        }
+    }
 }
 
 /// Warns of slices and buckets that too few other materializers store. They are not lost, because the log has them (FOLD-D5).

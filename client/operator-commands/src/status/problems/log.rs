@@ -73,15 +73,28 @@ fn unreadable_ranges(seen: &Seen) -> (Vec<Lack>, Ranges) {
 /// Says why the state cannot be computed again from the newest snapshot and the log, if a reason is known.
 pub(super) fn obstacle(seen: &Seen) -> Option<String> {
     let (_, ranges) = unreadable_ranges(seen);
-    let history = seen.status.sequencer.history.as_ref();
-    let newest = history.and_then(|it| it.snapshots.iter().max_by_key(|row| row.lsn));
-    let saved_lsn = newest.map_or(0, |it| it.lsn);
+    let needed = needed_snapshot(seen);
+    let saved_lsn = needed.map_or(0, |it| it.lsn);
     if ranges.iter().any(|(_, last)| *last >= saved_lsn) {
         return Some(format!("{} of the log cannot be read", unreadable(seen)));
     }
-    let needs_snapshot = history?.trim_lsn > 1 || !ranges.is_empty();
-    (needs_snapshot && may_lack_extents(seen, newest?))
+    may_lack_extents(seen, needed?)
         .then(|| "one of the last two snapshots of the state cannot be read".to_owned())
+}
+
+/// Says why an obstacle may be unknown: only the primary compares the extents of a snapshot with the log units.
+pub(super) fn unchecked_snapshot(seen: &Seen) -> Option<&'static str> {
+    (needed_snapshot(seen).is_some() && seen.primary().is_none()).then_some(
+        "without a primary it is not known whether the snapshot of the state can be read",
+    )
+}
+
+/// Returns the newest snapshot, unless the whole log can be read from its beginning.
+fn needed_snapshot(seen: &Seen) -> Option<&v1::SnapshotRow> {
+    let history = seen.status.sequencer.history.as_ref()?;
+    let (_, ranges) = unreadable_ranges(seen);
+    let newest = history.snapshots.iter().max_by_key(|row| row.lsn);
+    newest.filter(|_| history.trim_lsn > 1 || !ranges.is_empty())
 }
 
 /// The primary does not report which snapshot has lost an extent, so each loss counts.

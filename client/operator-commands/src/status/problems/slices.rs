@@ -50,12 +50,20 @@ pub(crate) fn of(slices: &Slices<'_>) -> Vec<Problem> {
 
 /// Describes the slices and buckets that may be lost with a materializer, because they cannot be computed again.
 pub(crate) fn irreplaceable(seen: &Seen, node_id: u64) -> Option<String> {
+    last_copies(seen, node_id, &log::obstacle(seen)?)
+}
+
+/// Does the same if it is not known whether they can be computed again.
+pub(super) fn unchecked(seen: &Seen, node_id: u64) -> Option<String> {
+    last_copies(seen, node_id, log::unchecked_snapshot(seen)?)
+}
+
+fn last_copies(seen: &Seen, node_id: u64, obstacle: &str) -> Option<String> {
     let last = Slices::all(seen).filter_map(|slices| {
         let count = slices.last_copies(node_id);
         (count > 0).then(|| slices.of.counted(count))
     });
     let last = Vec::from_iter(last).join(" and ");
-    let obstacle = log::obstacle(seen)?;
     (!last.is_empty()).then(|| format!("it may have the last copy of {last}, and {obstacle}"))
 }
 

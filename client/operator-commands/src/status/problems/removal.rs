@@ -1,0 +1,53 @@
+//! Finds the state that may be lost if a materializer is removed. A removed one cannot return. Pure.
+use super::{log, slices};
+use crate::status::Seen;
+use dfs_wire::roles::ShardRole;
+use dfs_wire::{CONTROL_SHARD, v1};
+
+/// The reason to keep a materializer, in words.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Irreplaceable {
+    /// The log or the snapshot cannot be read, so its state cannot be computed again.
+    Known(String),
+    /// Its state depends on a snapshot that only a primary can check. A primary may need this removal first, so the
+    /// advice must name it.
+    Unchecked(String),
+}
+
+/// Describes the state that may be lost if a materializer is removed.
+pub(crate) fn irreplaceable(seen: &Seen, node_id: u64) -> Option<Irreplaceable> {
+    let known = last_tree(seen, node_id).or_else(|| slices::irreplaceable(seen, node_id));
+    let unchecked = || slices::unchecked(seen, node_id).map(Irreplaceable::Unchecked);
+    known.map(Irreplaceable::Known).or_else(unchecked)
+}
+
+/// Returns the name of that state for `--give-up`. The sequencer has the same name for the last state, so one flag passes
+/// both checks.
+pub(crate) fn state_name() -> String {
+    format!("shard:{CONTROL_SHARD}")
+}
+
+/// Returns the command that removes a materializer whose directory is lost.
+pub(super) fn command(seen: &Seen, node_id: u64) -> String {
+    let command = format!("dfsctl node remove materializer/{node_id}");
+    match irreplaceable(seen, node_id) {
+        Some(_) => format!("{command} --give-up {}", state_name()),
+        None => command,
+    }
+}
+
+/// Says why a materializer that is away may have the last tree: no other one has caught up, and the log has a gap.
+/// The sequencer protects the last running replica itself. A mirror keeps no state in its materializers.
+fn last_tree(seen: &Seen, node_id: u64) -> Option<String> {
+    let all = || seen.status.materializers.iter();
+    let has_tree = |it: &v1::MaterializerStatusAnswer| {
+        let serves = it.halted.is_empty() && it.shard_role() != Some(ShardRole::CatchingUp);
+        it.doubt.is_empty() && (serves || it.applied_lsn >= seen.last_lsn())
+    };
+    let is_away = all().any(|(member, reply)| member.node_id == node_id && reply.is_err());
+    let is_last = is_away && !all().any(|(_, reply)| reply.as_ref().is_ok_and(has_tree));
+    let lsns = log::unreadable(seen);
+    (is_last && !lsns.is_empty() && !seen.members().is_mirror).then(|| {
+        format!("it may have the last copy of the tree, and {lsns} of the log cannot be read")
+    })
+}
