@@ -2,6 +2,7 @@
 use super::super::problems::problems;
 use super::super::problems::removal::irreplaceable;
 use super::super::{Seen, to_text};
+use super::slices::history_with_snapshot;
 use super::{closed_stripe, seen, whats};
 use dfs_fs::Refusal;
 use dfs_wire::{Code, v1};
@@ -117,5 +118,26 @@ fn a_successor_that_waits_for_the_log_does_not_replace_the_last_tree() {
         assert!(irreplaceable(&seen, 0).is_some());
         let text = to_text(&seen, false);
         assert!(!text.contains("node remove materializer/0"), "{text}");
+    }
+}
+
+#[test]
+fn a_successor_that_cannot_load_the_snapshot_does_not_replace_the_last_tree() {
+    // Only unit 7 is in the cluster.
+    for (trim_lsn, unit, is_needed) in [(5, 7, false), (5, 8, true), (1, 8, false)] {
+        let mut seen = with_writable_log();
+        seen.status.sequencer.history = Some(history_with_snapshot(trim_lsn, unit));
+        let mut other = seen.status.materializers[0].clone();
+        let answer = other.1.as_mut().unwrap();
+        (other.0.node_id, answer.applied_lsn) = (5, 0);
+        answer.role = "catching up".into();
+        seen.status.materializers.push(other);
+        let (member, answer) = &mut seen.status.materializers[0];
+        member.gone = true;
+        *answer = Err(Refusal::new(Code::Unavailable, "node 0", "it is down"));
+        assert_eq!(irreplaceable(&seen, 0).is_some(), is_needed);
+        let text = to_text(&seen, false);
+        let is_offered = text.contains("node remove materializer/0");
+        assert_eq!(is_offered, !is_needed, "{text}");
     }
 }

@@ -204,6 +204,28 @@ fn the_last_holder_is_needed_until_a_snapshot_replaces_the_unreadable_log() {
     }
 }
 
+/// Returns a history whose only snapshot is stored on this unit.
+pub(super) fn history_with_snapshot(trim_lsn: u64, unit: u64) -> v1::HistoryAnswer {
+    let group = v1::Group {
+        unit_ids: vec![unit],
+        ..Default::default()
+    };
+    let location = v1::SnapshotLocation {
+        groups: vec![group],
+        ..Default::default()
+    };
+    let snapshot = v1::SnapshotRow {
+        lsn: 10,
+        location: location.encode_to_vec().into(),
+        ..Default::default()
+    };
+    v1::HistoryAnswer {
+        trim_lsn,
+        snapshots: vec![snapshot],
+        ..Default::default()
+    }
+}
+
 #[test]
 fn the_last_holder_is_needed_while_the_snapshot_of_a_trimmed_log_is_unreadable() {
     // Only unit 7 is in the cluster.
@@ -215,24 +237,7 @@ fn the_last_holder_is_needed_while_the_snapshot_of_a_trimmed_log_is_unreadable()
     ] {
         let mut seen = holding([&[1], &[1], &[0]]);
         kill(&mut seen, 2);
-        let group = v1::Group {
-            unit_ids: vec![unit],
-            ..Default::default()
-        };
-        let location = v1::SnapshotLocation {
-            groups: vec![group],
-            ..Default::default()
-        };
-        let snapshot = v1::SnapshotRow {
-            lsn: 10,
-            location: location.encode_to_vec().into(),
-            ..Default::default()
-        };
-        seen.status.sequencer.history = Some(v1::HistoryAnswer {
-            trim_lsn,
-            snapshots: vec![snapshot],
-            ..Default::default()
-        });
+        seen.status.sequencer.history = Some(history_with_snapshot(trim_lsn, unit));
         seen.status.materializers[0].1.as_mut().unwrap().holdings = vec![v1::UnitHoldings {
             snapshot_lost: Some(v1::Amount {
                 extents: lost,
@@ -255,11 +260,7 @@ fn without_primary(trim_lsn: u64) -> Seen {
         write_quorum: 1,
         ..Default::default()
     }];
-    seen.status.sequencer.history = Some(v1::HistoryAnswer {
-        trim_lsn,
-        snapshots: vec![v1::SnapshotRow::default()],
-        ..Default::default()
-    });
+    seen.status.sequencer.history = Some(history_with_snapshot(trim_lsn, 7));
     seen
 }
 

@@ -70,13 +70,19 @@ fn unreadable_ranges(seen: &Seen) -> (Vec<Lack>, Ranges) {
     (lacks, joined(ranges.concat()))
 }
 
+/// Says which part of the log cannot be read, if there is one.
+pub(super) fn gap(seen: &Seen) -> Option<String> {
+    let lsns = unreadable(seen);
+    (!lsns.is_empty()).then(|| format!("{lsns} of the log cannot be read"))
+}
+
 /// Says why the state cannot be computed again from the newest snapshot and the log, if a reason is known.
 pub(super) fn obstacle(seen: &Seen) -> Option<String> {
     let (_, ranges) = unreadable_ranges(seen);
     let needed = needed_snapshot(seen);
     let saved_lsn = needed.map_or(0, |it| it.lsn);
     if ranges.iter().any(|(_, last)| *last >= saved_lsn) {
-        return Some(format!("{} of the log cannot be read", unreadable(seen)));
+        return gap(seen);
     }
     may_lack_extents(seen, needed?)
         .then(|| "one of the last two snapshots of the state cannot be read".to_owned())

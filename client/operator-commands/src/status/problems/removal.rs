@@ -36,7 +36,8 @@ pub(super) fn command(seen: &Seen, node_id: u64) -> String {
     }
 }
 
-/// Says why a materializer that is away may have the last tree: no other one has caught up, and the log has a gap.
+/// Says why a materializer that is away may have the last tree: no other one has caught up, and the log has a gap or
+/// the snapshot cannot be read. A gap before the snapshot counts too, because no primary can check that snapshot.
 /// The sequencer protects the last running replica itself. A mirror keeps no state in its materializers.
 fn last_tree(seen: &Seen, node_id: u64) -> Option<String> {
     let all = || seen.status.materializers.iter();
@@ -46,8 +47,11 @@ fn last_tree(seen: &Seen, node_id: u64) -> Option<String> {
     };
     let is_away = all().any(|(member, reply)| member.node_id == node_id && reply.is_err());
     let is_last = is_away && !all().any(|(_, reply)| reply.as_ref().is_ok_and(has_tree));
-    let lsns = log::unreadable(seen);
-    (is_last && !lsns.is_empty() && !seen.members().is_mirror).then(|| {
-        format!("it may have the last copy of the tree, and {lsns} of the log cannot be read")
-    })
+    if !is_last || seen.members().is_mirror {
+        return None;
+    }
+    let obstacle = log::gap(seen).or_else(|| log::obstacle(seen))?;
+    Some(format!(
+        "it may have the last copy of the tree, and {obstacle}"
+    ))
 }
