@@ -118,7 +118,7 @@ Examples:
     TransferLeader(transfer_leader::Args),
     /// Wait until a member has reached a state
     #[command(
-        after_help = "The exit code is 7 if this does not happen before the deadline.
+        after_help = "The exit code is 7 if this does not happen before the deadline. It is 2 if the member, or the running process, has no role that can have the state.
 
 Examples:
   dfsctl node wait sequencer/4 --for caught-up

@@ -168,6 +168,7 @@ fn a_wait_for_a_process_covers_all_its_members() {
 #[test]
 fn a_process_with_a_unit_is_removed_by_the_advice() {
     let mut host = Host::new();
+    let address = host.place("a", "127.0.0.1");
     host.units(&["a", "b", "c"]);
     host.until("three units", |status| live_units(status) == 3);
     host.system.ok(["mkdir", "/d"]);
@@ -187,6 +188,14 @@ fn a_process_with_a_unit_is_removed_by_the_advice() {
         host.system.ok(command.split(' '));
     }
     host.system.ok(["node", "remove", &last]);
+
+    // A log unit is never caught up, but the next process at its address can be.
+    let wait = ["node", "wait", &address, "--for", "caught-up"];
+    let said = host.system.refused(2, wait);
+    assert!(said.contains("has roles = [\"unit\"]"), "{said}");
+    host.stop(&["a"]);
+    host.serve("a", "\"unit\", \"materializer\"");
+    host.system.ok(wait);
 }
 
 #[test]

@@ -3,12 +3,14 @@ use super::asked::Group;
 use super::list::{all_named, as_listed};
 use super::named::Named;
 use super::row::{Row, State};
+use crate::tellers;
 use clap::ValueEnum;
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_rpc::caller::Caller;
 use dfs_rpc::roles::Connector;
+use dfs_wire::roles::RoleName;
 use dfs_wire::{Refusal, v1};
 use futures::StreamExt;
 use serde_json::json;
@@ -49,14 +51,35 @@ enum What {
 }
 
 impl What {
-    fn applies_to(self, name: &Named) -> bool {
-        let of_a_sequencer = matches!(self, What::Learner | What::Voter | What::Leader);
-        match name {
-            Named::Sequencer(_) | Named::Address(_) | Named::Node(_) => true,
-            Named::Materializer(_) => !of_a_sequencer,
-            Named::Unit(_) => !of_a_sequencer && self != What::CaughtUp,
+    fn applies_to_role(self, role: RoleName) -> bool {
+        match self {
+            What::Live | What::Gone | What::Removed => true,
+            What::Learner | What::Voter | What::Leader => role == RoleName::Sequencer,
+            What::CaughtUp => role != RoleName::Unit,
         }
     }
+
+    fn applies_to(self, name: &Named) -> bool {
+        match name {
+            Named::Sequencer(_) | Named::Address(_) | Named::Node(_) => true,
+            Named::Materializer(_) => self.applies_to_role(RoleName::Materializer),
+            Named::Unit(_) => self.applies_to_role(RoleName::Unit),
+        }
+    }
+
+    /// Returns whether no role of a process can have this state. A role that this build does not know may have it.
+    fn is_impossible_for(self, roles: &[String]) -> bool {
+        let cannot = |name: &String| name.parse().is_ok_and(|role| !self.applies_to_role(role));
+        !roles.is_empty() && roles.iter().all(cannot)
+    }
+}
+
+/// The end of one watch.
+enum Watched {
+    Holds,
+    /// The process has only these roles, and none of them can have the state.
+    Impossible(Vec<String>),
+    Interrupted,
 }
 
 /// The entry that a sequencer must apply to be caught up, and the record for a materializer.
@@ -89,9 +112,14 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let watching = async {
         loop {
             match watch(&group, &mut waiting).await {
-                Ok(true) => return Ok(()),
+                Ok(Watched::Holds) => return Ok(()),
+                Ok(Watched::Impossible(roles)) => {
+                    return Err(
+                        waiting.never(&format!(", because its process has roles = {roles:?}"))
+                    );
+                }
                 Err(refusal) if !refusal.is_retryable() => return Err(Failure::from(refusal)),
-                Ok(false) | Err(_) => env.sleep(WATCH_AGAIN).await,
+                Ok(Watched::Interrupted) | Err(_) => env.sleep(WATCH_AGAIN).await,
             }
         }
     };
@@ -119,8 +147,8 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     )
 }
 
-/// Watches the group until the condition holds or the stream ends.
-async fn watch(group: &Group<'_>, waiting: &mut Waiting) -> Result<bool, Refusal> {
+/// Watches the group until the condition holds, it proves impossible, or the stream ends.
+async fn watch(group: &Group<'_>, waiting: &mut Waiting) -> Result<Watched, Refusal> {
     let sequencer = group.connector.sequencer().await?;
     let mut updates = sequencer.watch_group(Caller::own()).await?;
     while let Some(status) = updates.next().await {
@@ -129,10 +157,24 @@ async fn watch(group: &Group<'_>, waiting: &mut Waiting) -> Result<bool, Refusal
             waiting.name = as_listed(group.call, &status, &waiting.name).await;
         }
         if waiting.hears(status) {
-            return Ok(true);
+            return Ok(Watched::Holds);
+        }
+        if let Some(process) = waiting.unfit_process()
+            && Box::pin(still_runs(group, process)).await
+        {
+            return Ok(Watched::Impossible(process.roles.clone()));
         }
     }
-    Ok(false)
+    Ok(Watched::Interrupted)
+}
+
+/// Asks the process itself. The leader lists a stopped one as live for some seconds, in which another one may start at
+/// its address.
+async fn still_runs(group: &Group<'_>, process: &v1::Member) -> bool {
+    let asked = tellers::ask(&group.call.env, &group.connector, process.address.clone()).await;
+    asked
+        .answer
+        .is_ok_and(|it| it.node_id == process.node_id && it.roles == process.roles)
 }
 
 impl Waiting {
@@ -141,14 +183,27 @@ impl Waiting {
         if self.what.applies_to(&self.name) {
             return Ok(());
         }
+        Err(self.never(""))
+    }
+
+    /// `because` continues the reason.
+    fn never(&self, because: &str) -> Failure {
         let (name, word) = (&self.name, self.word());
-        let why = format!("{name} is never {word}");
+        let why = format!("{name} is never {word}{because}");
         let advice = "Wait for live, gone or removed instead";
-        Err(Failure::usage(
-            format!("cannot wait until {name} is {word}"),
-            why,
-            advice,
-        ))
+        Failure::usage(format!("cannot wait until {name} is {word}"), why, advice)
+    }
+
+    /// Returns the named process if it runs, and its roles cannot have the state. One that is gone may return with other
+    /// roles.
+    fn unfit_process(&self) -> Option<&v1::Member> {
+        let is_named = |it: &v1::Member| match &self.name {
+            Named::Address(address) => it.address == *address,
+            Named::Node(id) => it.node_id == *id,
+            Named::Sequencer(_) | Named::Unit(_) | Named::Materializer(_) => false,
+        };
+        let mut all = self.last.as_ref()?.members.as_ref()?.members.iter();
+        all.find(|it| is_named(it) && !it.gone && self.what.is_impossible_for(&it.roles))
     }
 
     fn word(&self) -> String {
@@ -344,6 +399,36 @@ mod tests {
         assert!(is_caught_up("host:1") && !is_caught_up("materializer/4"));
         let is_live = |name| waiting(name, What::Live).hears(status.clone());
         assert!(is_live("host:1") && !is_live("unit/14"));
+    }
+
+    #[test]
+    fn only_a_running_process_without_a_fitting_role_is_unfit() {
+        for (roles, gone, what, is_unfit) in [
+            ("unit", false, What::CaughtUp, true),
+            ("unit materializer", false, What::Voter, true),
+            ("unit", false, What::Gone, false),
+            ("unit", true, What::CaughtUp, false),
+            ("unit materializer", false, What::CaughtUp, false),
+            ("unit sequencer", false, What::Leader, false),
+            ("unit newer", false, What::Leader, false),
+            ("", false, What::Gone, false),
+        ] {
+            let member = v1::Member {
+                node_id: 4,
+                gone,
+                roles: roles.split_whitespace().map(String::from).collect(),
+                address: "host:1".into(),
+                ..v1::Member::default()
+            };
+            let mut status = status(1, 1);
+            status.members.get_or_insert_default().members = vec![member];
+            for (name, is_named) in [("host:1", true), ("node/4", true), ("host:2", false)] {
+                let mut waiting = waiting(name, what);
+                waiting.hears(status.clone());
+                let found = waiting.unfit_process().is_some();
+                assert_eq!(found, is_unfit && is_named, "{name} {roles} {what:?}");
+            }
+        }
     }
 
     #[test]
