@@ -4,8 +4,8 @@ use clap::{Subcommand, ValueEnum};
 use dfs_cli::failure::Outcome;
 use dfs_cli::wrote::Wrote;
 use dfs_cli::{Call, ResolvedAddress, calendar, figures, json};
-use dfs_fs::When;
-use dfs_fs::v1::Setting;
+use dfs_fs::v1::{Setting, StateCause};
+use dfs_fs::{Fs, Seen, Space, When};
 use serde_json::json;
 use std::ffi::{OsStr, OsString};
 use std::time::Duration;
@@ -125,16 +125,16 @@ async fn of_directory(place: &ResolvedAddress) -> Outcome<Description> {
 async fn of_cluster(call: &Call) -> Outcome {
     call.note_present_only();
     let fs = call.connections.cluster().await?.fs;
-    let states = fs.settings(When::Head).await?.value;
+    let states = fs.settings(When::Head).await?;
     let value = |setting: Setting| {
-        let state = states.iter().find(|it| it.setting == setting as u32);
+        let state = states.value.iter().find(|it| it.setting == setting as u32);
         state.map_or(0, |state| state.value)
     };
     let (seconds, mib) = (
         value(Setting::RetentionSeconds),
         value(Setting::RetentionMib),
     );
-    let space = Box::pin(fs.space_of_all(0)).await?;
+    let space = space_if_known(&fs).await?;
     let status = Box::pin(fs.status()).await?;
     let answers = status
         .materializers
@@ -144,8 +144,13 @@ async fn of_cluster(call: &Call) -> Outcome {
     let (floor_lsn, floor_us) = floor.unwrap_or_default();
     let units = status.units.iter().filter_map(|(_, it)| it.as_ref().ok());
     let log_bytes: u64 = units.map(|it| it.log_bytes).sum();
-    let pinned = space.pinned.stored_bytes;
-    let retained = space.history.stored_bytes.saturating_sub(pinned);
+    let lsn = space.as_ref().map_or(states.lsn, |it| it.lsn);
+    let pinned = space.as_ref().map(|it| it.pinned.stored_bytes);
+    let retained = space.map(|it| {
+        it.history
+            .stored_bytes
+            .saturating_sub(it.pinned.stored_bytes)
+    });
     let by_time = match seconds {
         0 => "no limit".to_owned(),
         _ if seconds.is_multiple_of(86_400) => figures::count(seconds / 86_400, "day", "days"),
@@ -164,13 +169,10 @@ async fn of_cluster(call: &Call) -> Outcome {
         format!("by size   {by_size}"),
         format!("readable  {readable}"),
         format!(
-            "files     {} of deleted and overwritten files",
-            figures::bytes(retained)
+            "files     {}",
+            size(retained, "of deleted and overwritten files")
         ),
-        format!(
-            "pins      {} more, which only pins keep",
-            figures::bytes(pinned)
-        ),
+        format!("pins      {}", size(pinned, "more, which only pins keep")),
         format!("log       {} on all units", figures::bytes(log_bytes)),
     ];
     let fields = json!({
@@ -178,5 +180,20 @@ async fn of_cluster(call: &Call) -> Outcome {
         "history_bytes": retained, "pinned_bytes": pinned, "log_bytes": log_bytes,
     });
     call.output
-        .data("Retention", space.lsn, fields, b"", &lines.join("\n"))
+        .data("Retention", lsn, fields, b"", &lines.join("\n"))
+}
+
+/// Returns `None` while a bucket of the block map or a slice is away. The settings and the floor need neither.
+async fn space_if_known(fs: &Fs) -> Outcome<Option<Seen<Space>>> {
+    match Box::pin(fs.space_of_all(0)).await {
+        Err(refusal) if refusal.state_cause() == StateCause::SliceAway => Ok(None),
+        space => Ok(Some(space?)),
+    }
+}
+
+fn size(bytes: Option<u64>, of: &str) -> String {
+    match bytes {
+        Some(bytes) => format!("{} {of}", figures::bytes(bytes)),
+        None => "not known while materializers are away; see dfsctl status".to_owned(),
+    }
 }

@@ -144,7 +144,7 @@ fn slices_outlive_a_materializer_and_all_stores() {
 
 #[test]
 fn the_wait_includes_a_change_of_the_replica_set() {
-    let host = divided();
+    let mut host = divided();
     for (replicas, flag) in [(1, ""), (3, " --block-map"), (2, " --block-map"), (3, "")] {
         host.system
             .steps(&format!("config set shard_replicas {replicas}"));
@@ -159,5 +159,34 @@ fn the_wait_includes_a_change_of_the_replica_set() {
             replicas,
             "{shown}"
         );
+    }
+    show_retention_without_buckets(&mut host);
+}
+
+/// Stops both holders of some buckets. The third materializer computes these only after 20 s.
+fn show_retention_without_buckets(host: &mut Host) {
+    until("no materializer has all buckets", || {
+        let shown = host
+            .system
+            .json("shard copies --block-map --wait --deadline 1m");
+        let mut shares = shown["materializers"].as_array()?.iter();
+        shares
+            .all(|it| it["complete"].as_u64() < Some(256))
+            .then_some(())
+    });
+    let known = host.system.json("retention get");
+    assert!(known["history_bytes"].is_u64(), "{known}");
+    host.stop(&["two", "three"]);
+    let shown: Value = until("the retention is shown", || {
+        let ended = host
+            .system
+            .run("retention get --timeout 1s -o json".split(' '));
+        serde_json::from_slice(&ended.stdout)
+            .ok()
+            .filter(|_| ended.code == 0)
+    });
+    assert_eq!(shown["retention_seconds"], known["retention_seconds"]);
+    for size in ["history_bytes", "pinned_bytes"] {
+        assert_eq!(shown.get(size), Some(&Value::Null), "{shown}");
     }
 }
