@@ -1,5 +1,6 @@
 //! Shows every member by role: its state, its progress, and its free space.
 use super::gather::applied_lsn;
+use super::spares::is_spare;
 use super::{Seen, unit_state};
 use dfs_cli::answering::directory_at;
 use dfs_cli::disks::{Disks, usable};
@@ -134,10 +135,12 @@ fn materializer(
     member: &v1::Member,
     answer: Option<&v1::MaterializerStatusAnswer>,
 ) -> Row {
+    let materializers = seen.status.materializers.len();
     let state = match answer {
         None => "silent".to_owned(),
         Some(answer) if !answer.halted.is_empty() => "halted".to_owned(),
         Some(answer) if !answer.doubt.is_empty() => "doubted".to_owned(),
+        Some(answer) if is_spare(member, answer, materializers) => "spare".to_owned(),
         Some(answer) => match answer.other_shard() {
             Some(shard) => format!("leads shard {shard}"),
             None => answer.role.clone(),

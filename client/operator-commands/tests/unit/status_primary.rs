@@ -65,6 +65,7 @@ fn a_spare_is_named_and_nobody_is_told_to_wait_for_it() {
     seen.status.materializers.push(spare);
     let text = to_text(&seen, false);
     assert!(text.contains("\nspare: materializer/5; "), "{text}");
+    assert!(text.contains("\nmaterializer/5  spare  "), "{text}");
     let (primary, answer) = &mut seen.status.materializers[0];
     primary.gone = true;
     *answer = Err(Refusal::new(Code::Unavailable, "node 0", "it is down"));
