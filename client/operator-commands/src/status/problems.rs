@@ -205,7 +205,8 @@ fn not_heard(unit: &v1::UnitRef) -> Problem {
     Problem::of(what).act(act)
 }
 
-/// Returns the unit of another process that answers at the address of this one.
+/// Returns the unit of another process that answers at the address of this one. Unlike `Members::successor`, it does not
+/// wait until the old process counts as gone, and it ignores a new process without a unit.
 fn replaced_by(seen: &Seen, unit: &v1::UnitRef) -> Option<u64> {
     let mut others = seen.status.units.iter().map(|(other, _)| other);
     let is_it = |other: &&v1::UnitRef| {

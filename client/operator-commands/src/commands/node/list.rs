@@ -17,26 +17,46 @@ use std::net::ToSocketAddrs;
 pub(super) async fn list(call: &Call) -> Outcome {
     let group = Group::find(call).await?;
     let status = group.status().await?;
-    let losses = losses_of(&group, &status).await;
-    let spares = spares_of(&group, &status).await;
+    let rows = Box::pin(completed(&group, &status, rows(&status))).await;
     let (wide, lsn) = (call.output.is_wide(), status.next_lsn.saturating_sub(1));
     let mut list = call.output.list("NodeList", columns(wide));
-    for row in with_losses(with_spares(rows(&status), &spares), &losses) {
+    for row in rows {
         list.push(lsn, row.item(wide))?;
     }
     list.end(lsn, false)
 }
 
-async fn losses_of(group: &Group<'_>, status: &v1::GroupStatus) -> BTreeMap<u64, v1::Loss> {
-    let members = status.members.clone().unwrap_or_default();
+/// Adds the facts that need further requests. It asks only about these rows.
+async fn completed(group: &Group<'_>, status: &v1::GroupStatus, rows: Vec<Row>) -> Vec<Row> {
+    let (losses, spares) = futures::join!(
+        losses_of(group, status, &rows),
+        spares_of(group, status, &rows)
+    );
+    with_losses(with_spares(rows, &spares), &losses)
+}
+
+fn is_shown(rows: &[Row], name: &Named) -> bool {
+    rows.iter().any(|row| row.name == *name)
+}
+
+async fn losses_of(
+    group: &Group<'_>,
+    status: &v1::GroupStatus,
+    rows: &[Row],
+) -> BTreeMap<u64, v1::Loss> {
+    let mut units = status.members.clone().unwrap_or_default().units;
+    units.retain(|it| is_shown(rows, &Named::Unit(it.unit_id)));
+    if units.is_empty() {
+        return BTreeMap::new();
+    }
     match group.connector.sequencer().await {
-        Ok(leader) => losses::ask(&group.call.env, &leader, &members.units).await,
+        Ok(leader) => losses::ask(&group.call.env, &leader, &units).await,
         Err(_) => BTreeMap::new(),
     }
 }
 
 /// Asks only the materializers outside the replica set, because a member that hangs delays the answer.
-async fn spares_of(group: &Group<'_>, status: &v1::GroupStatus) -> Vec<u64> {
+async fn spares_of(group: &Group<'_>, status: &v1::GroupStatus, rows: &[Row]) -> Vec<u64> {
     let known = status
         .members
         .iter()
@@ -46,7 +66,8 @@ async fn spares_of(group: &Group<'_>, status: &v1::GroupStatus) -> Vec<u64> {
         .filter(|it| it.is_materializer());
     let count = all.clone().count();
     let outside = all.filter(|it| !it.gone && it.replica_of.is_empty());
-    let asked = join_all(outside.map(|member| async move {
+    let shown = outside.filter(|it| is_shown(rows, &Named::Materializer(it.node_id)));
+    let asked = join_all(shown.map(|member| async move {
         let answer = materializer_status(&group.call.env, &group.connector, member).await;
         spares::is_spare(member, &answer.ok()?, count).then_some(member.node_id)
     }));
@@ -57,8 +78,7 @@ pub(super) async fn get(call: &Call, name: &Named) -> Outcome {
     let group = Group::find(call).await?;
     let status = group.status().await?;
     let row = vec![one(call, &status, name).await?];
-    let row = with_spares(row, &spares_of(&group, &status).await);
-    let row = with_losses(row, &losses_of(&group, &status).await).remove(0);
+    let row = Box::pin(completed(&group, &status, row)).await.remove(0);
     let lsn = status.next_lsn.saturating_sub(1);
     call.output
         .shown("Node", lsn, row.item(true), &columns(true))

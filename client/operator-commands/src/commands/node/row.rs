@@ -17,8 +17,6 @@ pub(super) enum State {
     Learner,
     /// A materializer.
     Active,
-    /// A materializer for which the replica set has no room.
-    Spare,
     /// A process that waits to be added to the sequencers.
     Outside,
     Unit {
@@ -34,7 +32,6 @@ impl State {
             State::Voter => "voter",
             State::Learner => "learner",
             State::Active => "active",
-            State::Spare => "spare",
             State::Outside => "outside",
             State::Unit { word, .. } => word,
         }
@@ -60,6 +57,8 @@ pub(super) struct Row {
     /// The data directory of its process; empty if an older build does not report it.
     directory: String,
     pub(super) state: State,
+    /// It is a materializer for which the replica set has no room.
+    is_spare: bool,
     /// `None`: not known. Only a leader knows which members are live.
     pub(super) live: Option<bool>,
     rack: String,
@@ -130,7 +129,12 @@ impl Row {
         let figure = |figure: Option<u64>| figure.map_or("-".into(), |figure| figure.to_string());
         let mut cells = vec![
             self.name.to_string(),
-            self.state.word().into(),
+            if self.is_spare {
+                "spare"
+            } else {
+                self.state.word()
+            }
+            .into(),
             match self.live {
                 Some(true) => "yes",
                 Some(false) => "no",
@@ -154,12 +158,9 @@ impl Row {
             ]);
         }
         cells.push(self.directory.clone());
-        // Scripts know every materializer as active.
-        let is_spare = self.state == State::Spare;
-        let state = if is_spare { State::Active } else { self.state };
         Item {
             json: json!({
-                "name": self.name.to_string(), "state": state.word(), "live": self.live, "spare": is_spare,
+                "name": self.name.to_string(), "state": self.state.word(), "live": self.live, "spare": self.is_spare,
                 "node_id": self.node_id, "address": self.address, "rack": self.rack, "directory": self.directory,
                 "applied": self.applied, "matched": self.matched, "lag": self.lag,
                 "last_copy_stripes": self.alone.0, "last_copy_extents": self.last_extents(),
@@ -219,8 +220,8 @@ pub(super) fn with_losses(mut rows: Vec<Row>, losses: &BTreeMap<u64, v1::Loss>) 
 /// Marks the materializers of these nodes as spares.
 pub(super) fn with_spares(mut rows: Vec<Row>, spares: &[u64]) -> Vec<Row> {
     for row in &mut rows {
-        if row.state == State::Active && spares.contains(&row.node_id) {
-            row.state = State::Spare;
+        if let Named::Materializer(id) = row.name {
+            row.is_spare = spares.contains(&id);
         }
     }
     rows
@@ -233,6 +234,7 @@ fn process(name: Named, member: &v1::Member) -> Row {
         address: member.address.clone(),
         directory: String::new(),
         state: State::Active,
+        is_spare: false,
         live: Some(!member.gone),
         rack: member.rack.clone(),
         applied: None,
@@ -257,6 +259,7 @@ fn sequencer(status: &v1::GroupStatus, all: &v1::Members, member: &v1::GroupMemb
         address: member.address.clone(),
         directory: String::new(),
         state,
+        is_spare: false,
         live: Some(member.live),
         rack: process
             .map(|process| process.rack.clone())
@@ -279,6 +282,7 @@ fn unit(unit: &v1::UnitRef) -> Row {
             word: crate::status::unit_state(unit),
             is_removed: unit.returned,
         },
+        is_spare: false,
         live: Some(unit.live),
         rack: unit.rack.clone(),
         applied: None,

@@ -19,6 +19,8 @@ struct Bucket {
     shown: String,
     /// Its name in the directory of the stream; empty if it is that directory, or above it.
     name: Bytes,
+    /// The directory of the stream lies inside it.
+    is_above: bool,
     has_lifecycle: bool,
     has_lock: bool,
 }
@@ -26,14 +28,14 @@ struct Bucket {
 pub(super) async fn warn(call: &Call, ends: [&StreamEnd; 2], is_two_way: bool) {
     let mut buckets = [Vec::new(), Vec::new()];
     for (end, found) in ends.into_iter().zip(&mut buckets) {
-        if Box::pin(is_prefix(end)).await {
+        *found = Box::pin(buckets_of(end)).await;
+        if found.iter().any(|it| it.is_above) || Box::pin(is_prefix(end)).await {
             call.messages.note(&format!(
                 "warning: {} seems to lie inside a bucket. The stream does not send keys that are not paths, such as p//a, and a \
                  put of the key a/b removes the object a in the other cluster\n  do: if S3 writes there, replicate the whole bucket instead",
                 shown(end, &end.top)
             ));
         }
-        *found = Box::pin(buckets_of(end)).await;
     }
     for bucket in buckets.iter().flatten().filter(|it| it.has_lock) {
         call.messages.note(&format!(
@@ -64,10 +66,10 @@ fn way_up(from: &Address) -> impl Iterator<Item = Address> {
     std::iter::successors(Some(from.clone()), Address::parent).filter(|it| !it.is_root())
 }
 
-/// Returns whether the directory of the stream is below a bucket.
+/// Returns whether the directory of the stream is below a bucket, by other traces than its settings.
 async fn is_prefix(end: &StreamEnd) -> bool {
     for (at, parent) in way_up(&end.top).zip(way_up(&end.top).skip(1)) {
-        if is_made_by_put(&end.fs, &at).await || is_bucket(end, parent).await {
+        if is_made_by_put(&end.fs, &at).await || has_traces_of_bucket(&end.fs, &parent).await {
             return true;
         }
     }
@@ -80,17 +82,15 @@ async fn is_made_by_put(fs: &Fs, at: &Address) -> bool {
     xattrs.any(|it| it.name == INFO && !it.value.is_empty())
 }
 
-async fn is_bucket(end: &StreamEnd, at: Address) -> bool {
-    let found = Box::pin(end.fs.stat(&at, When::Head)).await;
+async fn has_traces_of_bucket(fs: &Fs, at: &Address) -> bool {
+    let found = Box::pin(fs.stat(at, When::Head)).await;
     if found.is_ok_and(|it| is_like_new_bucket(at.path(), it.mode)) {
         return true;
     }
-    if let Ok(hidden) = at.join(HIDDEN)
-        && Box::pin(end.fs.stat(&hidden, When::Head)).await.is_ok()
-    {
-        return true;
+    match at.join(HIDDEN) {
+        Ok(hidden) => Box::pin(fs.stat(&hidden, When::Head)).await.is_ok(),
+        Err(_) => false,
     }
-    with_settings(end, at, Bytes::new()).await.is_some()
 }
 
 /// Returns whether a gateway with the default root may have created this directory as a bucket.
@@ -121,6 +121,7 @@ async fn with_settings(end: &StreamEnd, bucket: Address, name: Bytes) -> Option<
     (has_lock || !entry.xattrs.is_empty()).then(|| Bucket {
         shown: shown(end, &at.bucket),
         name,
+        is_above: at.bucket.path().len() < end.top.path().len(),
         has_lifecycle: entry.xattrs.iter().any(|it| it.name == LIFECYCLE),
         has_lock,
     })
