@@ -302,7 +302,7 @@ impl v1::KeptExtents {
             extents => format!("{extents} extents kept their"),
         };
         format!(
-            "{what} redundancy, because other files share these bytes; see dfsctl setrep --help"
+            "{what} redundancy, because other files share these bytes, or their files were renamed; see dfsctl setrep --help"
         )
     }
 }

@@ -41,6 +41,8 @@ const EXTENTS_PER_MOVE: usize = 64;
 const COPY_MAX: Duration = Duration::from_secs(120);
 /// The number of conversions whose kept extents the status names. A command that waits for one looks every second.
 const RESULTS_MAX: usize = 64;
+/// A file that is renamed all the time must not keep a conversion open. Its extents stay after this many rounds.
+const STALLED_MAX: u32 = 3;
 
 /// Runs until the role ends.
 pub(crate) async fn run(hub: Arc<RoleHub>) {
@@ -52,6 +54,7 @@ pub(crate) async fn run(hub: Arc<RoleHub>) {
         connector,
         left: BTreeSet::new(),
         current: 0,
+        stalled: 0,
         progress: ConversionProgress::default(),
     };
     let mut rest = EVERY;
@@ -77,6 +80,8 @@ struct Converting {
     left: BTreeSet<u64>,
     /// The LSN of the conversion that goes on; 0: there is none.
     current: u64,
+    /// The number of rounds in a row in which all extents that were found had to stay.
+    stalled: u32,
     progress: ConversionProgress,
 }
 
@@ -109,7 +114,7 @@ impl Converting {
             return Ok(Duration::ZERO);
         }
         match file_jobs::files(&self.hub, lsn, begun.clone()).await? {
-            Ok(files) => self.round(Search::new(lsn, begun, files)).await,
+            Ok(files) => self.round(Arc::new(Search::new(lsn, begun, files))).await,
             Err(missing) => {
                 file_jobs::give_up(&self.hub, lsn, missing).await?;
                 self.begin(0);
@@ -119,7 +124,7 @@ impl Converting {
     }
 
     fn begin(&mut self, lsn: u64) {
-        self.current = lsn;
+        (self.current, self.stalled) = (lsn, 0);
         self.left.clear();
         self.progress = ConversionProgress::default();
     }
@@ -187,14 +192,15 @@ impl Converting {
 
     /// Goes through all files once, and moves what can be moved. Ends the conversion if nothing was left to move. Returns
     /// the pause that has to follow.
-    async fn round(&mut self, mut search: Search) -> Result<Duration, Refusal> {
+    async fn round(&mut self, mut search: Arc<Search>) -> Result<Duration, Refusal> {
         let (lsn, redundancy) = (search.begun_lsn, search.begun.redundancy);
         let (mut total, mut done, mut searched) = (0, 0, Duration::ZERO);
-        let (mut left, mut failed, mut is_over) = (BTreeSet::new(), None, true);
+        let (mut left, mut failed) = (BTreeSet::new(), None);
+        let (mut staying, mut has_moved) = (0, false);
         while file_jobs::goes_on(&self.hub, lsn).await? {
             let begun = self.hub.env.now();
             let step = look(&self.hub, move |read| {
-                let found = search.next(read)?;
+                let found = Arc::make_mut(&mut search).next(read)?;
                 Ok((search, found, state::groups(read)?))
             });
             let (goes_on, found, groups) = step.await?;
@@ -208,7 +214,6 @@ impl Converting {
                 extents.insert(extent.id, extent);
             }
             for (id, extents) in of_groups {
-                is_over = false;
                 let group = groups.iter().find(|group| group.group == id);
                 let Some(from) = group.filter(|group| group.frozen) else {
                     left.insert(id);
@@ -219,8 +224,9 @@ impl Converting {
                     if !file_jobs::goes_on(&self.hub, lsn).await? {
                         return Ok(Duration::ZERO);
                     }
-                    match self.convert(redundancy, from, extents).await {
-                        Ok(bytes) => done += bytes,
+                    match self.convert(&search, from, extents).await {
+                        Ok(0) => staying += extents.len() as u64,
+                        Ok(bytes) => (done, has_moved) = (done + bytes, true),
                         Err(refusal) => failed = Some(refusal),
                     }
                     self.progress.done_bytes = done.max(self.progress.done_bytes);
@@ -230,6 +236,8 @@ impl Converting {
             if !found.is_last {
                 continue;
             }
+            let is_idle = !has_moved && left.is_empty() && failed.is_none();
+            self.stalled = if is_idle { self.stalled + 1 } else { 0 };
             (self.left, self.progress.total_bytes) = (left, total);
             self.progress.done_bytes = done.min(total);
             self.progress.waits_for = failed.as_ref().map_or_else(String::new, |refusal| {
@@ -238,8 +246,8 @@ impl Converting {
                     redundancy.and_then(|rule| placing::missing(&rule, &Units::new(&members)));
                 missing.unwrap_or_else(|| another_attempt(refusal))
             });
-            if is_over {
-                self.report_kept(lsn, found.kept_extents);
+            if is_idle && (staying == 0 || self.stalled >= STALLED_MAX) {
+                self.report_kept(lsn, found.kept_extents + staying);
                 self.end(lsn).await?;
             }
             let least = if failed.is_some() { AGAIN } else { EVERY };
@@ -254,7 +262,7 @@ impl Converting {
         let mut all: Vec<v1::KeptExtents> = shared.load().to_vec();
         all.retain(|kept| kept.lsn != lsn);
         if extents > 0 {
-            tracing::warn!(lsn, extents, "shared extents keep their redundancy");
+            tracing::warn!(lsn, extents, "some extents keep their redundancy");
             all.push(v1::KeptExtents { lsn, extents });
         }
         all.drain(..all.len().saturating_sub(RESULTS_MAX));
@@ -272,12 +280,17 @@ impl Converting {
     /// have. Returns their bytes.
     async fn convert(
         &mut self,
-        redundancy: Option<v1::Redundancy>,
+        search: &Arc<Search>,
         from: &v1::Group,
         extents: &[Convertible],
     ) -> Result<u64, Refusal> {
+        // The step of the search may be hours old.
+        let extents = &self.still_movable(search, extents.to_vec()).await?;
+        if extents.is_empty() {
+            return Ok(0);
+        }
         let place = Work::Place(v1::Place {
-            redundancy,
+            redundancy: search.begun.redundancy,
             ..v1::Place::default()
         });
         let Body::Placement(placement) = self.ask(place).await?.body else {
@@ -293,12 +306,9 @@ impl Converting {
         if copied.is_empty() {
             return Err(failed.unwrap_or_else(|| refuse("no unit has copied anything")));
         }
-        // A client may have copied a file in these minutes.
+        // A client may have copied or moved a file in these minutes.
         let copied: Vec<Convertible> = copied.into_iter().copied().collect();
-        let copied = look(&self.hub, move |read| {
-            state::without_new_users(read, copied)
-        })
-        .await?;
+        let copied = self.still_movable(search, copied).await?;
         if copied.is_empty() {
             return failed.map_or(Ok(0), Err);
         }
@@ -328,6 +338,15 @@ impl Converting {
             Some(refusal) => Err(refusal),
             None => Ok(copied.iter().map(|extent| u64::from(extent.length)).sum()),
         }
+    }
+
+    async fn still_movable(
+        &self,
+        search: &Arc<Search>,
+        extents: Vec<Convertible>,
+    ) -> Result<Vec<Convertible>, Refusal> {
+        let search = search.clone();
+        look(&self.hub, move |read| search.still_movable(read, &extents)).await
     }
 
     /// Asks all units of the new group for their copies. Returns the extents of which every unit has verified and stored its
@@ -495,7 +514,7 @@ mod tests {
                 group: 9,
                 length: 5,
                 crc32c: 0,
-                users: None,
+                lowered_for: None,
             };
             choose(groups, &[first]).map(|group| group.group)
         };

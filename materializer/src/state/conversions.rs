@@ -3,15 +3,16 @@ use super::control::value;
 use super::extent_groups::ExtentGroups;
 use super::fetched_holds::with_holds;
 use super::holds::{ExtentKey, extent};
-use super::job_files::JobFiles;
+use super::job_files::{FileName, JobFiles};
 use super::keys::{self, letter};
 use super::rows::value_of;
 use super::sharing::{ContentKey, Sharing, Users};
 use super::values::CancelledValue;
+use crate::slices::read_all;
 use crate::view::{Keyspace, Read, Snapshot, ViewError};
 use dfs_wire::v1;
 use dfs_wire::v1::redundancy::Rule;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the conversions and merges in the order in which they began, each with the LSN of its record.
 pub(crate) fn conversions(read: &dyn Read) -> Result<Vec<(u64, v1::ConversionBegun)>, ViewError> {
@@ -50,27 +51,8 @@ pub(crate) struct Convertible {
     pub(crate) group: u64,
     pub(crate) length: u32,
     pub(crate) crc32c: u32,
-    /// The number of files that used it during the search. `None` if the move does not lower its redundancy.
-    pub(crate) users: Option<usize>,
-}
-
-/// Leaves out the extents that would lose redundancy, and that more files use than during the search. Also leaves
-/// out those that were reaped since, because a move would give them a group again (FOLD-H2).
-pub(crate) fn without_new_users(
-    read: &Snapshot,
-    extents: Vec<Convertible>,
-) -> Result<Vec<Convertible>, ViewError> {
-    let read = &with_holds(read, extents.iter().map(|it| it.id));
-    let users = Users::new(read)?;
-    let mut left = Vec::new();
-    for extent in extents {
-        match extent.users {
-            Some(before) if users.of(extent.id)?.len() > before => {}
-            _ if self::extent(read, extent.id)?.is_none() => {}
-            _ => left.push(extent),
-        }
-    }
-    Ok(left)
+    /// The file in which the search has found it. `None` if the move does not lower its redundancy.
+    pub(crate) lowered_for: Option<ContentKey>,
 }
 
 /// The result of one step.
@@ -119,12 +101,16 @@ impl Search {
         };
         let tree = self.files.tree;
         let limit_ns = self.begun.modified_before_ns;
+        let visited = &mut self.sharing.visited;
+        visited.clear();
         found.is_last = self.files.next(read, |file, part, _| {
             let mtime_ns = file.value.attr.unwrap_or_default().mtime_ns;
             if limit_ns.is_some_and(|limit_ns| mtime_ns >= limit_ns) {
                 return Ok(());
             }
             let content = (tree, file.value.content_key());
+            // This includes files that were renamed during the search. Their extents fail the last check, so another search follows.
+            visited.insert(content, FileName::of(file));
             let mut extents = part.extents.iter();
             extents.try_for_each(|extent| judge.add(content, extent, &mut found))
         })?;
@@ -136,6 +122,49 @@ impl Search {
         }
         found.kept_extents = self.sharing.kept_extents();
         Ok(found)
+    }
+
+    /// Returns those extents of the last step that may still move. It leaves out the extents that would lose redundancy
+    /// while a file uses them that the search has not met, or that has left its place since. It also leaves out those that
+    /// were reaped since, because a move would give them a group again (FOLD-H2).
+    pub(crate) fn still_movable(
+        &self,
+        read: &Snapshot,
+        extents: &[Convertible],
+    ) -> Result<Vec<Convertible>, ViewError> {
+        let holds = &with_holds(read, extents.iter().map(|it| it.id));
+        let users = Users::new(holds)?;
+        let (mut included, mut movable) = (BTreeMap::new(), Vec::new());
+        for extent in extents {
+            if let Some(file) = extent.lowered_for {
+                let mut files = users.of(extent.id)?;
+                files.insert(file);
+                if !self.includes_all(read, &files, &mut included)? {
+                    continue;
+                }
+            }
+            if self::extent(holds, extent.id)?.is_some() {
+                movable.push(*extent);
+            }
+        }
+        Ok(movable)
+    }
+
+    /// Returns whether the conversion still includes all these files. `included` keeps the answer for each file.
+    fn includes_all(
+        &self,
+        read: &Snapshot,
+        files: &BTreeSet<ContentKey>,
+        included: &mut BTreeMap<ContentKey, bool>,
+    ) -> Result<bool, ViewError> {
+        let new = files.iter().filter(|file| !included.contains_key(*file));
+        let new: Vec<ContentKey> = new.copied().collect();
+        let answers = read_all(read, &new, |read, file| match self.sharing.name_of(*file) {
+            Some(name) => self.files.still_has(read, name),
+            None => Ok(false),
+        })?;
+        included.extend(new.into_iter().zip(answers));
+        Ok(files.iter().all(|file| included[file]))
     }
 
     /// Adds an extent if its holds allow the move.
@@ -159,7 +188,7 @@ impl Search {
             if !self.sharing.may_lower(id, file, &all) {
                 return Ok(());
             }
-            candidate.extent.users = Some(all.len());
+            candidate.extent.lowered_for = Some(file);
         }
         found.total_bytes += candidate.bytes;
         found.extents.push(candidate.extent);
@@ -224,7 +253,7 @@ impl Judge<'_> {
             group,
             length: named.stored_length,
             crc32c: named.crc32c,
-            users: None,
+            lowered_for: None,
         };
         self.candidates.push(Candidate {
             file,

@@ -15,6 +15,14 @@ pub(crate) struct Directory {
     pub(crate) inode: u64,
 }
 
+impl Directory {
+    /// Returns whether a directory of the same tree is this one, or lies below it.
+    pub(super) fn contains(self, read: &dyn Read, inode: u64) -> Result<bool, ViewError> {
+        let way = walk::current_way_up(read, self.tree, inode)?;
+        Ok(way.iter().any(|it| it.0 == self.inode))
+    }
+}
+
 /// Returns whether the entries of a removed directory may be collected. That stays true, so none is collected before.
 /// Pins keep the versions of the entries, so they need not delay this. Their budgets then count the extents.
 pub(crate) fn is_due(place: &Row<PlaceValue>, retention_lsn: u64) -> bool {
@@ -82,11 +90,13 @@ impl Descent {
     pub(crate) fn leave_moved(&mut self, read: &dyn Read) -> Result<(), ViewError> {
         for depth in 1..self.way.len() {
             let (top, parent, inode) = (self.way[0].0, self.way[depth - 1].0, self.way[depth].0);
+            let top = Directory {
+                tree: self.tree,
+                inode: top,
+            };
             let place = walk::current_place(read, self.tree, inode)?;
             if place.is_none_or(|it| it.detached || it.parent != parent)
-                && !walk::current_way_up(read, self.tree, inode)?
-                    .iter()
-                    .any(|it| it.0 == top)
+                && !top.contains(read, inode)?
             {
                 self.way.truncate(depth);
                 break;

@@ -12,9 +12,36 @@ const ROWS_PER_STEP: usize = 4096;
 /// The number of entries of a directory that are read together.
 const ENTRIES: usize = 256;
 
+/// The name under which a search has met a file.
+#[derive(Clone, Debug)]
+pub(super) struct FileName {
+    parent: u64,
+    name: Box<[u8]>,
+    inode: u64,
+}
+
+impl FileName {
+    pub(super) fn of(file: &Below) -> FileName {
+        FileName {
+            parent: file.parent,
+            name: Box::from(&file.name[..]),
+            inode: file.value.inode,
+        }
+    }
+
+    /// Returns `None` if the file no longer has this name.
+    fn entry(&self, read: &dyn Read, tree: u64) -> Result<Option<EntryValue>, ViewError> {
+        let key = keys::entry(tree, self.parent, &self.name);
+        let entry = rows::current::<EntryValue>(read, Keyspace::Head, &key)?;
+        Ok(entry.map(|it| it.value).filter(|it| it.inode == self.inode))
+    }
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct JobFiles {
     pub(super) tree: u64,
+    /// The file or directory that the job names.
+    inode: u64,
     /// Everything below a directory.
     below: Option<Descent>,
     /// The files that come next, each with the first byte whose extents were not visited yet.
@@ -30,6 +57,7 @@ impl JobFiles {
         let (tree, inode) = (begun.tree, begun.inode);
         let everything = JobFiles {
             tree,
+            inode,
             below: Some(Descent::new(Directory { tree, inode })),
             files: Vec::new(),
         };
@@ -53,6 +81,7 @@ impl JobFiles {
                 let files = file.into_iter().map(|file| (file, 0)).collect();
                 Ok(Some(JobFiles {
                     tree,
+                    inode,
                     below: None,
                     files,
                 }))
@@ -117,13 +146,22 @@ impl JobFiles {
         Ok(false)
     }
 
+    /// Returns whether a file that was visited still has that name, and the name still lies below the directory of the job.
+    /// A job for a single file follows it everywhere.
+    pub(super) fn still_has(&self, read: &dyn Read, file: &FileName) -> Result<bool, ViewError> {
+        let (tree, inode) = (self.tree, self.inode);
+        if file.inode == inode {
+            return Ok(true);
+        }
+        let top = Directory { tree, inode };
+        Ok(top.contains(read, file.parent)? && file.entry(read, tree)?.is_some())
+    }
+
     /// Reads a file that is left from an earlier step again, because its chunk rows may have changed since. One that was
     /// renamed or removed stays as it was seen, and the result is false.
     fn refresh(&self, read: &dyn Read, file: &mut Below) -> Result<bool, ViewError> {
-        let key = keys::entry(self.tree, file.parent, &file.name);
-        let entry = rows::current::<EntryValue>(read, Keyspace::Head, &key)?;
-        if let Some(entry) = entry.filter(|entry| entry.value.inode == file.value.inode) {
-            file.value = with_shared(read, self.tree, entry.value)?;
+        if let Some(entry) = FileName::of(file).entry(read, self.tree)? {
+            file.value = with_shared(read, self.tree, entry)?;
             return Ok(true);
         }
         Ok(false)

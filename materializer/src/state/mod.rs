@@ -49,7 +49,7 @@ pub use control::{
     session, session_of_nonce, sessions, slot, snapshots, term,
 };
 pub(crate) use conversions::{
-    Convertible, Search, cancelled, conversion, conversions, is_converting, without_new_users,
+    Convertible, Search, cancelled, conversion, conversions, is_converting,
 };
 pub(crate) use fetched_holds::with_holds;
 pub(crate) use garbage::{Garbage, REAPED, garbage, garbage_in};

@@ -1,13 +1,15 @@
 //! Decides whether a conversion may lower the redundancy of an extent that several files use (FOLD-B13).
 use super::Kept;
 use super::holds::{ExtentKey, holds_on};
+use super::job_files::FileName;
 use super::keys::{self, letter};
 use super::rows::value_of;
 use super::values::{CopyingValue, HoldValue};
 use crate::view::{Keyspace, Read, ViewError};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A search remembers at most this many files, and as many extents. They then take about 30 and 45 MB.
+/// A search remembers at most this many files, and as many extents. With names of 30 bytes, they then take
+/// about 130 and 45 MB.
 const REMEMBERED_MAX: usize = 1 << 20;
 
 /// The tree and the content key of a file, as in the keys of holds.
@@ -64,8 +66,10 @@ impl<'a> Users<'a> {
 /// Remembers which files one search has met. A hold names no directory, so only this shows that a file is converted too.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sharing {
+    /// The files of the last step.
+    pub(super) visited: BTreeMap<ContentKey, FileName>,
     /// The files of the conversion that share extents.
-    met: BTreeSet<ContentKey>,
+    met: BTreeMap<ContentKey, FileName>,
     /// The extents with users that the search has not met, each with the number of visits until its holds are read again.
     kept: BTreeMap<ExtentKey, usize>,
     /// The number of times that `kept` was full. An extent may count several times here.
@@ -73,6 +77,19 @@ pub(crate) struct Sharing {
 }
 
 impl Sharing {
+    /// Returns `None` if the search has not met the file, or does not remember it.
+    pub(super) fn name_of(&self, file: ContentKey) -> Option<&FileName> {
+        self.visited.get(&file).or_else(|| self.met.get(&file))
+    }
+
+    fn remember(&mut self, file: ContentKey) {
+        if self.met.len() < REMEMBERED_MAX
+            && let Some(name) = self.visited.get(&file)
+        {
+            self.met.entry(file).or_insert_with(|| name.clone());
+        }
+    }
+
     /// Notes a visit of the extent. Returns true if more users have to come, so that its holds need not be read.
     ///
     /// A file that names the extent twice counts twice. The holds are then read too early, which is safe: only
@@ -81,11 +98,10 @@ impl Sharing {
         let Some(visits) = self.kept.get_mut(&id) else {
             return false;
         };
-        if self.met.len() < REMEMBERED_MAX {
-            self.met.insert(file);
-        }
         *visits = visits.saturating_sub(1);
-        *visits > 0
+        let awaits = *visits > 0;
+        self.remember(file);
+        awaits
     }
 
     /// Returns true if the search has now met all users of the extent. So the last of them moves it.
@@ -95,11 +111,11 @@ impl Sharing {
         file: ContentKey,
         users: &BTreeSet<ContentKey>,
     ) -> bool {
-        if users.len() > 1 && self.met.len() < REMEMBERED_MAX {
-            self.met.insert(file);
+        if users.len() > 1 {
+            self.remember(file);
         }
         let others = users.iter().filter(|user| **user != file);
-        let unmet = others.filter(|user| !self.met.contains(*user)).count();
+        let unmet = others.filter(|user| !self.met.contains_key(*user)).count();
         if unmet == 0 {
             self.kept.remove(&id);
             return true;

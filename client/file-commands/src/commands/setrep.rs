@@ -17,7 +17,8 @@ const HELP: &str = "The cluster copies the files in the background, and deletes 
      survives fewer lost units, bytes that a file outside ADDRESS uses keep their redundancy. Files below a removed directory \
      count until the retention has passed. --wait and `dfsctl job watch job/convert-LSN` say how many extents were kept. To give \
      a copy its own bytes, get it, and put it again with --skip never. Any other policy applies to all files that share the \
-     bytes.\n\ndfsctl job list shows the conversion as job/convert-LSN. New files are not affected: dfsctl ec set chooses how they are stored.\n\n\
+     bytes.\n\nA file that is renamed again and again meanwhile can also keep its redundancy; run the command again for it.\n\n\
+     dfsctl job list shows the conversion as job/convert-LSN. New files are not affected: dfsctl ec set chooses how they are stored.\n\n\
      Examples:\n  dfsctl setrep replicated-2 /demo/a.txt\n  dfsctl setrep rs-6-3 /archive\n  dfsctl setrep --older-than 30d rs-6-3 /archive\n  dfsctl setrep --wait 1 /demo";
 
 #[derive(clap::Args, Debug)]

@@ -72,6 +72,37 @@ fn a_conversion_says_how_many_units_it_waits_for() {
     });
 }
 
+/// The last check cannot tell that such a file is still below the directory, so it fails in every round.
+#[test]
+fn a_conversion_ends_although_a_very_deep_file_keeps_its_redundancy() {
+    SimWorld::run(793, |world| async move {
+        let mut depot = Depot::with(&world, replicated(2), 4).await;
+        switch_to(&depot, FORMAT).await;
+        depot.put().await;
+        depot.is_compared().await;
+        let mut changes = Vec::new();
+        for (moved, top) in [("f1", "a"), ("a", "b"), ("b", "c")] {
+            let deepest = format!("{top}{}", "/d".repeat(1400));
+            changes.push(crate::alone::make(&deepest));
+            changes.push(rename(moved, &format!("{deepest}/{moved}")));
+        }
+        changes.push(v1::mutate::Op::Convert(v1::Convert {
+            path: Some(at("c")),
+            redundancy: Some(replicated(1)),
+            only_copies: false,
+        }));
+        for (seq, change) in (1..).zip(changes) {
+            depot.client.mutate(3, seq, change).await.unwrap();
+        }
+        let has_ended = async |depot: &Depot| {
+            let status = depot.node.role.status().await.unwrap();
+            let kept = Vec::from_iter(status.kept_extents.iter().map(|it| it.extents));
+            status.conversions.is_empty() && kept == [1]
+        };
+        depot.until("ended", has_ended).await;
+    });
+}
+
 /// The primary fails after units have made copies, and before it records the move.
 #[test]
 fn copies_in_a_group_that_the_extent_never_reached_are_deleted() {

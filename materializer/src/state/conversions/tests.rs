@@ -4,11 +4,11 @@ use crate::alone::{Alone, make, path, put};
 use crate::plan::control;
 use crate::plan::moves::{self, Move};
 use crate::plan::{Planning, Unplanned, pins_tests};
+use crate::slices::counted::round_trips;
 use crate::state::copying;
 use dfs_wire::Code;
 use dfs_wire::format::{CONVERTS, FORMAT};
 use dfs_wire::v1::mutate::Op;
-use std::collections::BTreeSet;
 
 fn file(alone: &mut Alone, at: &str, counters: std::ops::Range<u64>) {
     let extents: Vec<_> = counters.map(|counter| alone.extent(counter, 10)).collect();
@@ -32,12 +32,26 @@ fn convert(at: &str, rule: Rule) -> Op {
     })
 }
 
-/// Searches everything for the only conversion.
-fn search(alone: &Alone) -> Found {
+fn rename(alone: &mut Alone, from: &str, to: &str) {
+    let rename = v1::Rename {
+        from: path(from),
+        to: path(to),
+        no_replace: true,
+    };
+    alone.act(Op::Rename(rename)).unwrap();
+}
+
+/// Begins a search for the only conversion.
+fn begin(alone: &Alone) -> Search {
     let read = alone.snapshot();
     let (begun_lsn, begun) = conversions(read).unwrap().remove(0);
     let files = JobFiles::begin(read, &begun).unwrap().unwrap();
-    let mut search = Search::new(begun_lsn, begun, files);
+    Search::new(begun_lsn, begun, files)
+}
+
+/// Searches everything for the only conversion.
+fn search(alone: &Alone) -> Found {
+    let (read, mut search) = (alone.snapshot(), begin(alone));
     let mut all = Found::default();
     while !all.is_last {
         let found = search.next(read).unwrap();
@@ -103,12 +117,7 @@ fn a_conversion_finds_what_was_below_its_directory() {
     file(&mut alone, "c", 102..104);
     let lsn = alone.act(convert("d", Rule::Replicated(2))).unwrap();
     file(&mut alone, "d/late", 104..105);
-    let rename = v1::Rename {
-        from: path("d"),
-        to: path("x"),
-        no_replace: true,
-    };
-    alone.act(Op::Rename(rename)).unwrap();
+    rename(&mut alone, "d", "x");
     let found = search(&alone);
     assert_eq!(counters(&found), (0..102).collect::<Vec<_>>());
     assert_eq!((found.done_bytes, found.total_bytes), (0, 1020));
@@ -134,21 +143,11 @@ fn a_search_follows_a_directory_only_within_its_tree() {
         }
         file(&mut alone, "other", 0..1);
         file(&mut alone, "d/later", 17..18);
-        let lsn = alone.act(convert("d", Rule::Replicated(4))).unwrap();
-        let begun = conversion(alone.snapshot(), lsn).unwrap().unwrap();
-        let files = JobFiles::begin(alone.snapshot(), &begun).unwrap().unwrap();
-        let mut search = Search::new(lsn, begun, files);
+        alone.act(convert("d", Rule::Replicated(4))).unwrap();
+        let mut search = begin(&alone);
         assert!(!search.next(alone.snapshot()).unwrap().is_last);
-        for (from, to) in [("other", "d/e/z"), ("d/e", to)] {
-            let (from, to, no_replace) = (path(from), path(to), true);
-            alone
-                .act(Op::Rename(v1::Rename {
-                    from,
-                    to,
-                    no_replace,
-                }))
-                .unwrap();
-        }
+        rename(&mut alone, "other", "d/e/z");
+        rename(&mut alone, "d/e", to);
         let rest = counters(&search.next(alone.snapshot()).unwrap());
         assert_eq!(
             [0, 17].map(|it| rest.contains(&it)),
@@ -248,14 +247,64 @@ fn a_new_large_copy_protects_its_extents_at_once() {
     file(&mut alone, "f", 0..1000);
     move_to(&mut alone, Rule::Replicated(3), 1000);
     alone.act(convert("f", Rule::Replicated(1))).unwrap();
-    let extents = search(&alone).extents;
-    let left = |alone: &Alone| without_new_users(alone.snapshot(), extents.clone()).unwrap();
+    let mut first = begin(&alone);
+    let extents = first.next(alone.snapshot()).unwrap().extents;
+    let left = |alone: &Alone| first.still_movable(alone.snapshot(), &extents).unwrap();
     assert_eq!(left(&alone).len(), 1000);
+    rename(&mut alone, "f", "moved");
+    assert_eq!(left(&alone).len(), 1000, "the job follows its file");
+    rename(&mut alone, "moved", "f");
     copy(&mut alone, "f", "g");
     assert!(copying::oldest_lsn(alone.snapshot()).unwrap().is_some());
     assert!(left(&alone).is_empty());
     let found = search(&alone);
     assert_eq!((found.extents.len(), found.kept_extents), (0, 1000));
+}
+
+/// Returns the counters of the extents that may still move, which are the same if other stores have the entries.
+fn movable(alone: &Alone, search: &Search, extents: &[Convertible]) -> Vec<u64> {
+    let check = |read: &Snapshot| search.still_movable(read, extents).unwrap();
+    let extents = round_trips(alone.snapshot(), check).0;
+    counters(&Found {
+        extents,
+        ..Found::default()
+    })
+}
+
+#[test]
+fn a_file_that_leaves_the_directory_after_the_search_keeps_its_redundancy() {
+    for (copies, expected) in [(1, vec![3, 4]), (4, vec![0, 1, 2, 2, 3, 4, 5])] {
+        let mut alone = Alone::in_format(FORMAT);
+        for directory in ["d/leaves", "d/stays"] {
+            alone.act(make(directory)).unwrap();
+        }
+        let names = ["big", "leaves/f", "shared", "stays/f", "still", "was"];
+        for (counter, name) in (0..).zip(names) {
+            file(&mut alone, &format!("d/{name}"), counter..counter + 1);
+        }
+        move_to(&mut alone, Rule::Replicated(3), 6);
+        // The search meets this user of the extent last.
+        copy(&mut alone, "d/shared", "d/copy");
+        let (from, to) = (path("d/still"), path("link"));
+        alone.act(Op::Link(v1::Link { from, to })).unwrap();
+        alone.act(convert("d", Rule::Replicated(copies))).unwrap();
+        let mut first = begin(&alone);
+        let extents = first.next(alone.snapshot()).unwrap().extents;
+        assert_eq!(movable(&alone, &first, &extents).len(), extents.len());
+        for name in ["big", "leaves", "shared"] {
+            rename(&mut alone, &format!("d/{name}"), name);
+        }
+        rename(&mut alone, "d/stays", "d/other");
+        rename(&mut alone, "d/was", "d/a");
+        rename(&mut alone, "d", "x");
+        assert_eq!(movable(&alone, &first, &extents), expected);
+        if copies == 1 {
+            let mut next = begin(&alone);
+            let found = next.next(alone.snapshot()).unwrap();
+            assert_eq!(movable(&alone, &next, &found.extents), [3, 4, 5]);
+            assert_eq!(found.kept_extents, 1);
+        }
+    }
 }
 
 #[test]
