@@ -23,6 +23,7 @@ use crate::plan::reap::{
 };
 use crate::shard::Work;
 use crate::state::detached::{self, Descent, Directory};
+use crate::state::keys::{self, letter};
 use crate::state::{self, REAPED};
 use crate::view::{Read, Snapshot, ViewError};
 
@@ -34,6 +35,10 @@ const ROWS_PER_STEP: usize = 4096;
 const PAUSE: Duration = Duration::from_millis(2);
 /// A record that is not folded within this time is tried again in the next round.
 const ASK_MAX: Duration = Duration::from_secs(10);
+/// A round stops after it has skipped this many directories whose slices are away, or has spent this long on them.
+/// Each attempt may end in a time-out, and the extents wait for all of them.
+const SKIPPED_MAX: usize = 256;
+const SKIPPED_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// While these values do not change, the only new garbage is that of sessions that end.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -56,6 +61,15 @@ struct Reaper {
     extents: u64,
     /// The time that the searches of this round have taken.
     searched: Duration,
+    /// Present if the last round has skipped too many directories.
+    unfinished: Option<Unfinished>,
+}
+
+/// A search for removed directories that the next round continues, so that the later ones are reached.
+struct Unfinished {
+    from: Vec<u8>,
+    /// Why the last directory was skipped.
+    away: Refusal,
 }
 
 /// Why a round ends early.
@@ -73,6 +87,7 @@ pub(crate) async fn run(hub: Arc<RoleHub>) {
         again: None,
         extents: 0,
         searched: Duration::ZERO,
+        unfinished: None,
     };
     let mut rest = EVERY;
     loop {
@@ -98,7 +113,7 @@ pub(crate) async fn run(hub: Arc<RoleHub>) {
 impl Reaper {
     async fn turn(&mut self) -> Result<(), Stop> {
         if !is_control_primary(&self.hub) || self.hub.start_up.borrow().holds_back {
-            (self.done, self.again) = (Basis::default(), None);
+            (self.done, self.again, self.unfinished) = (Basis::default(), None, None);
             return Ok(());
         }
         let shard = self.hub.shard;
@@ -201,19 +216,41 @@ impl Reaper {
         Ok(())
     }
 
-    /// Removes entries below removed directories, and returns how many.
+    /// Removes entries below removed directories, and returns how many. It skips a directory whose slice is away, and then
+    /// fails at the end, so that a later round tries again.
     async fn directories(&mut self) -> Result<u64, Stop> {
-        let (mut from, mut removed) = (Some(Vec::new()), 0);
+        let (mut from, mut away) = match self.unfinished.take() {
+            Some(Unfinished { from, away }) => (Some(from), Some(away)),
+            None => (Some(Vec::new()), None),
+        };
+        let (mut removed, mut skipped, mut skipped_time) = (0, 0, Duration::ZERO);
         while let Some(first) = from {
             let found = self.search(move |read| detached::detached(read, &first, ROWS_PER_STEP));
             let (directories, next) = found.await?;
             for directory in directories {
-                removed += self.empty(directory).await?;
+                let begun = self.hub.env.now();
+                let refusal = match self.empty(directory).await {
+                    Err(Stop::Later(refusal)) if is_slice_away(&refusal) => refusal,
+                    emptied => {
+                        removed += emptied?;
+                        continue;
+                    }
+                };
+                skipped += 1;
+                skipped_time += self.hub.env.now() - begun;
+                if skipped >= SKIPPED_MAX || skipped_time >= SKIPPED_TIME_MAX {
+                    self.unfinished = Some(Unfinished {
+                        from: keys::control(letter::PLACE, &[directory.tree, directory.inode + 1]),
+                        away: refusal.clone(),
+                    });
+                    return Err(Stop::Later(refusal));
+                }
+                away = Some(refusal);
             }
             from = next;
             self.hub.env.sleep(PAUSE).await;
         }
-        Ok(removed)
+        away.map_or(Ok(removed), |refusal| Err(Stop::Later(refusal)))
     }
 
     async fn empty(&self, directory: Directory) -> Result<u64, Stop> {

@@ -308,6 +308,40 @@ fn records_for_many_entries_have_space_to_carry_them() {
     });
 }
 
+/// FOLD-B5. Other nodes get the lost slices only after 10 s.
+#[test]
+fn a_removed_directory_whose_slice_is_away_does_not_delay_later_ones() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        divided(&processes, &fs, 1).await;
+        fs.mkdir(&at("later"), None, false).await.unwrap();
+        let (path, source) = (at("later/file-later"), source_of("text"));
+        Box::pin(fs.write(&path, source, WriteOptions::default()))
+            .await
+            .unwrap();
+        processes.slice(&fs, 1).await;
+        let has_later = |name: &str| {
+            let files = files_in(&processes, name);
+            files.iter().any(|key| key.ends_with(b"file-later"))
+        };
+        let (all, primary) = (processes.materializers(), processes.primary().await);
+        let holder = *all.iter().find(|it| has_later(it)).unwrap();
+        let lost = *all
+            .iter()
+            .find(|it| ![primary, holder].contains(it))
+            .unwrap();
+        assert!(!files_in(&processes, lost).is_empty());
+        fs.remove(&at("d"), true).await.unwrap();
+        let removed = fs.remove(&at("later"), true).await.unwrap();
+        processes.crash(lost);
+        fs.forget_history(removed.lsn).await.unwrap();
+        processes.sleep(Duration::from_secs(9)).await;
+        assert!(!has_later(holder));
+        processes.start(lost);
+        processes.sleep(Duration::from_secs(20)).await;
+        assert_eq!(shares(&processes), [0; 3]);
+    });
+}
+
 /// Each new attempt of a plan gives its directories other inodes, so it must not ask for their entries.
 #[test]
 fn a_branch_changes_inherited_files_and_makes_nested_directories() {
