@@ -19,7 +19,8 @@ pub(crate) enum BucketMove {
     Begin(Buckets),
     /// Rows of these buckets, exactly as they were at the beginning.
     Fill(Vec<v1::StoredRow>),
-    /// Applies some of the queued changes. After the last one, the store holds the buckets.
+    /// Applies more changes than were queued since the last such step, so the queue shrinks under any load. After the last
+    /// change, the store holds the buckets.
     CatchUp,
     GiveUp(Buckets),
     /// Deletes rows of buckets that the store does not hold.
@@ -31,6 +32,8 @@ pub(crate) struct StoredBuckets {
     filling: Buckets,
     /// Their changes since the beginning, with their LSNs.
     queued: VecDeque<(u64, BucketChange)>,
+    /// The length of the queue after the last step of catching up. `usize::MAX` before the first.
+    backlog: usize,
     /// The changes of all buckets in the open batch.
     pub(crate) changes: Vec<BucketChange>,
     /// The rows of the store that they have replaced.
@@ -43,6 +46,7 @@ impl StoredBuckets {
             held: Arc::new(buckets::held(stored)?),
             filling: Buckets::new(),
             queued: VecDeque::new(),
+            backlog: usize::MAX,
             changes: Vec::new(),
             replaced: Vec::new(),
         })
@@ -85,7 +89,9 @@ impl StoredBuckets {
     pub(crate) fn step(&mut self, step: BucketMove, stored: &dyn Read) -> Result<Layer, ViewError> {
         let mut batch = Layer::default();
         match step {
-            BucketMove::Begin(buckets) => (self.filling, self.queued) = (buckets, VecDeque::new()),
+            BucketMove::Begin(buckets) => {
+                (self.filling, self.queued, self.backlog) = (buckets, VecDeque::new(), usize::MAX);
+            }
             BucketMove::Fill(rows) => {
                 for row in rows {
                     let is_begun = self.filling.contains(&buckets::of_key(&row.key));
@@ -125,7 +131,12 @@ impl StoredBuckets {
                 replaced,
             }
             .apply(change.bucket(), &[change])?;
+            // Only the rows that shorten the backlog count.
+            if self.queued.len() >= self.backlog {
+                replaced.clear();
+            }
         }
+        self.backlog = self.queued.len();
         Ok(())
     }
 

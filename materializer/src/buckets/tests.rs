@@ -2,7 +2,7 @@
 //!
 //! `slices/shadow.rs` compares the fold of buckets with that of an undivided block map.
 use super::past::KEPT_US;
-use super::{BucketMove, Past, join, page};
+use super::{BucketChange, BucketMove, HoldChange, Past, StoredBuckets, join, page};
 use crate::alone::{path, put, refold};
 use crate::fold::{Folder, PartChange};
 use crate::plan::CopySource;
@@ -12,9 +12,11 @@ use crate::read::At;
 use crate::slices::counted::{answer, bare, distant, round_trips};
 use crate::slices::{Borrowed, joined};
 use crate::state::extent_groups::ExtentGroups;
+use crate::state::values::HoldValue;
 use crate::state::{self, buckets, keys};
 use crate::view::{
-    ALL_BUCKETS, Buckets, Keyspace, MemoryView, Part, ROWS_MAX, Read, STAMP_KEY, Snapshot, Wanted,
+    ALL_BUCKETS, Buckets, Keyspace, Layer, MemoryView, Part, ROWS_MAX, Read, STAMP_KEY, Snapshot,
+    View, Wanted,
 };
 use dfs_wire::v1;
 use std::sync::Arc;
@@ -145,6 +147,30 @@ fn a_store_gains_buckets_while_it_folds() {
             rows(&whole, &ALL_BUCKETS)
         );
     }
+}
+
+#[test]
+fn a_move_ends_although_more_changes_arrive_than_a_step_usually_applies() {
+    let store = MemoryView::new().snapshot();
+    let change = BucketChange::Hold {
+        key: keys::hold(&v1::ExtentId::default(), 0, 7),
+        change: HoldChange::Take(HoldValue::default()),
+        is_forgotten: false,
+    };
+    let moved = Buckets::from([change.bucket()]);
+    let mut stored = StoredBuckets::of(&store).unwrap();
+    for step in [BucketMove::GiveUp, BucketMove::Begin] {
+        stored.step(step(moved.clone()), &store).unwrap();
+    }
+    let has_ended = (1..=100).any(|lsn| {
+        let changes = vec![change.clone(); 50];
+        stored
+            .fold(&mut Layer::default(), &store, lsn, changes)
+            .unwrap();
+        stored.step(BucketMove::CatchUp, &store).unwrap();
+        stored.held.is_superset(&moved)
+    });
+    assert!(has_ended);
 }
 
 #[test]
