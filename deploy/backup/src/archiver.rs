@@ -62,6 +62,9 @@ pub(crate) struct Progress {
     following: Option<Following>,
     /// The newest backup, if the log cannot continue it; 0 if the archive has none.
     broken: Option<u64>,
+    /// The first backup whose missing packs have stopped a prune, since the last prune that has succeeded. Only this one
+    /// gets an early successor, so a store that loses all packs does not cause bases without end.
+    incomplete: Option<u64>,
     /// The backup that is being made, or was made last. The pin waits for it.
     wanted: u64,
     check: Option<Check>,
@@ -351,12 +354,13 @@ impl Archiver {
     /// Returns the number of the base that is due.
     fn due_base(&self) -> Option<u64> {
         let (progress, now_us) = (self.progress.lock(), self.env.wall_us());
-        let is_old = |it: &Following| {
-            it.has_changes && now_us.abs_diff(it.created_us) >= self.schedule.base_every_us
+        let is_over = |it: &Following| {
+            let is_old = now_us.abs_diff(it.created_us) >= self.schedule.base_every_us;
+            it.has_changes && is_old || progress.incomplete == Some(it.number)
         };
         let last = progress
             .broken
-            .or(progress.following.filter(is_old).map(|it| it.number))?;
+            .or(progress.following.filter(is_over).map(|it| it.number))?;
         (progress.wanted <= last).then_some(last + 1)
     }
 
@@ -365,8 +369,8 @@ impl Archiver {
         loop {
             self.env.sleep(LOOK_EVERY).await;
             let following = self.progress.lock().following.map_or(0, |it| it.number);
-            let (prunes, base) = (following > pruned_after, self.due_base());
-            let is_due = prunes || base.is_some();
+            let prunes = following > pruned_after;
+            let is_due = prunes || self.due_base().is_some();
             if !is_due || !self.is_present(Job::Bases).await {
                 continue;
             }
@@ -380,7 +384,7 @@ impl Archiver {
                     pruned_after
                 };
             }
-            if let Some(number) = base {
+            if let Some(number) = self.due_base() {
                 outcome = Box::pin(self.make_base(number)).await.and(outcome);
             }
             self.note(Job::Bases, &outcome);
@@ -445,7 +449,7 @@ impl Archiver {
         };
         let prune = Prune::plan(&self.archive, Surplus::Beyond(keep)).await?;
         if is_sound {
-            prune.run().await?;
+            Box::pin(self.run_prune(&prune)).await?;
         }
         let Some(oldest) = prune.kept().first().copied() else {
             return Ok(());
@@ -459,6 +463,19 @@ impl Archiver {
             self.cluster.fs.set_pin(&self.pin, options).await?;
         }
         Ok(())
+    }
+
+    /// Makes a base due if the newest backup lacks packs, because that base copies their extents again.
+    async fn run_prune(&self, prune: &Prune) -> Result<(), Refusal> {
+        let Err(refusal) = Box::pin(prune.run()).await else {
+            self.progress.lock().incomplete = None;
+            return Ok(());
+        };
+        if refusal.code() == Code::Corrupt && Box::pin(prune.missing_pack()).await?.is_some() {
+            let mut progress = self.progress.lock();
+            progress.incomplete = progress.incomplete.or(prune.kept().pop());
+        }
+        Err(refusal)
     }
 
     async fn checks(&self) {

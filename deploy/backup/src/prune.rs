@@ -90,22 +90,27 @@ impl Prune {
     /// A mark is for ever. So the bases and indexes of the other backups must be readable first, and the newest base must
     /// have its packs.
     pub(crate) async fn check_kept(&self) -> Result<(), Refusal> {
-        if self.deleted.is_empty() {
-            return Ok(());
-        }
-        let (archive, mut of_newest) = (&self.archive, Vec::new());
-        for number in self.kept() {
-            of_newest = Backup::read(archive, number).await?.places().await?;
-        }
-        let Some(pack) = missing_packs(archive, &of_newest).await?.pop_first() else {
+        let Some(pack) = Box::pin(self.missing_pack()).await? else {
             return Ok(());
         };
-        let what = format!("cannot prune {}", archive.store.target);
+        let what = format!("cannot prune {}", self.archive.store.target);
         let why = format!(
             "the newest backup needs {pack}, which is missing or too short, so an older one may be the only sound one"
         );
         let advice = "Make a new backup first: dfsctl backup create TARGET";
         Err(Refusal::new(Code::Corrupt, what, why).advice(advice))
+    }
+
+    /// Returns a pack whose loss stops this prune: the newest base needs it. Fails if a backup that stays is unreadable.
+    pub(crate) async fn missing_pack(&self) -> Result<Option<String>, Refusal> {
+        if self.deleted.is_empty() {
+            return Ok(None);
+        }
+        let (archive, mut of_newest) = (&self.archive, Vec::new());
+        for number in self.kept() {
+            of_newest = Backup::read(archive, number).await?.places().await?;
+        }
+        Ok(missing_packs(archive, &of_newest).await?.pop_first())
     }
 
     pub(crate) fn kept(&self) -> Vec<u64> {

@@ -234,6 +234,20 @@ fn a_pack_that_the_archive_has_lost_stops_a_prune_and_is_not_shared() {
         ok(&system, "backup prune ./archive --keep 1 -y");
         ok(&system, "backup verify ./archive");
     }
+
+    // A schedule makes the new backup itself, although nothing has changed.
+    ok(&system, "backup create ./archive --full");
+    std::fs::remove_dir_all(system.path("archive/packs/00000006")).expect("removed");
+    ok(
+        &system,
+        "backup schedule ./archive --keep 1 --verify-every 0s",
+    );
+    let report = archive(&system, |it| {
+        let is_pruned = system.path("archive/pruned/00000006").exists();
+        is_pruned && it["backup"].as_u64() > Some(6) && it["trouble"].is_null()
+    });
+    assert_eq!(report["backup"], 7);
+    ok(&system, "backup verify ./archive --backup 7");
 }
 
 #[test]
