@@ -118,7 +118,7 @@ impl Listing {
 /// Counts the entries below a place, until there are more than `enough`.
 pub async fn count_below(place: &ResolvedAddress, enough: u64) -> Outcome<u64> {
     let mut count = 0;
-    let mut walk = place.fs.walk(&place.at, place.when);
+    let mut walk = place.fs.walk_deep(&place.at, place.when, usize::MAX);
     while count <= enough && walk.try_next().await?.is_some() {
         count += 1;
     }

@@ -135,7 +135,8 @@ impl Address {
                 "a path has at most {PATH_BYTES_MAX} bytes, this one {}",
                 normal.len()
             );
-            return Err(invalid(path, why));
+            let advice = "Use a shorter path. If such an entry exists, first move a directory above it to a shorter path";
+            return Err(invalid(path, why).advice(advice));
         }
         Ok(Address {
             tree,

@@ -43,9 +43,9 @@ impl Fs {
         let mut usage = Usage::default();
         usage.add(&root);
         if root.is_directory() {
-            let mut walk = self.walk(at, moment.when());
-            while let Some(walked) = walk.try_next().await? {
-                usage.add(&walked.entry);
+            let mut walk = self.walk_deep(at, moment.when(), usize::MAX);
+            while let Some(reached) = walk.try_next().await? {
+                usage.add(&reached.walked.entry);
             }
         }
         Ok(root.map(|_| usage))

@@ -121,14 +121,15 @@ impl Fs {
         walk.map_ok(|it| it.walked).boxed()
     }
 
-    /// Does the same as [`Fs::walk`], but also reaches the entries whose paths are too long for an address. The cluster finds
+    /// Does the same as [`Fs::walk_to`], but also reaches the entries whose paths are too long for an address. The cluster finds
     /// a directory by its inode only in the first 4,096 levels, so an even deeper tree can end the stream with `NotFound`.
     pub fn walk_deep(
         &self,
         at: &Address,
         when: When,
+        depth_max: usize,
     ) -> BoxStream<'static, Result<Reached, Refusal>> {
-        self.walk_with(at, when, usize::MAX, Contents::Nothing, LongPaths::ByInode)
+        self.walk_with(at, when, depth_max, Contents::Nothing, LongPaths::ByInode)
     }
 
     /// Does the same with the extents of files, like [`Fs::walk_with_extents`].
@@ -136,8 +137,9 @@ impl Fs {
         &self,
         at: &Address,
         when: When,
+        depth_max: usize,
     ) -> BoxStream<'static, Result<Reached, Refusal>> {
-        self.walk_with(at, when, usize::MAX, Contents::Extents, LongPaths::ByInode)
+        self.walk_with(at, when, depth_max, Contents::Extents, LongPaths::ByInode)
     }
 
     fn walk_with(

@@ -103,7 +103,7 @@ async fn add_up(path: &Path, copies: u64) -> Result<[u64; 2], Refusal> {
     let root = fs.stat(at, when).await?;
     let is_directory = root.is_directory();
     let (mut bytes, mut stored) = (0u64, 0u64);
-    let mut walk = fs.walk_with_extents(at, when, usize::MAX);
+    let mut walk = fs.walk_deep_with_extents(at, when, usize::MAX);
     let mut next = Some((at.clone(), root.value));
     while let Some((at, entry)) = next {
         if entry.is_file() {
@@ -118,7 +118,7 @@ async fn add_up(path: &Path, copies: u64) -> Result<[u64; 2], Refusal> {
             true => walk.try_next().await?,
             false => None,
         }
-        .map(|walked| (walked.address, walked.entry));
+        .map(|it| (it.walked.address, it.walked.entry));
     }
     Ok([bytes, stored])
 }

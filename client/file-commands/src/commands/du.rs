@@ -126,29 +126,27 @@ async fn sums(
     };
     sums.entry(base.to_vec()).or_default().add(&root, stored);
     if root.is_directory() {
+        let (fs, at, when) = (&place.fs, &place.at, place.when);
         let mut walk = match args.stored {
-            true => {
-                let (at, when) = (&place.at, place.when);
-                place.fs.walk_with_extents(at, when, usize::MAX)
-            }
-            false => place.fs.walk(&place.at, place.when),
+            true => fs.walk_deep_with_extents(at, when, usize::MAX),
+            false => fs.walk_deep(at, when, usize::MAX),
         };
-        while let Some(walked) = walk.next().await {
-            let walked = match walked {
+        while let Some(reached) = walk.next().await {
+            let reached = match reached {
                 // The walk reports a private directory after all other entries, so the sums include those.
                 Err(refusal) if refusal.code() == Code::Denied => {
                     call.failed(&Failure::from(refusal));
                     break;
                 }
-                walked => walked?,
+                reached => reached?,
             };
-            let path = walked.address.path();
+            let (path, walked) = (reached.path(), reached.walked);
             let holds = walked.entry.is_directory();
             let stored = match args.stored {
                 true => stored_bytes(&place, &walked.address, &walked.entry).await?,
                 false => 0,
             };
-            for above in directories_of(base, path, args.depth, holds) {
+            for above in directories_of(base, &path, args.depth, holds) {
                 let sum = sums.entry(above.to_vec()).or_default();
                 sum.add(&walked.entry, stored);
             }

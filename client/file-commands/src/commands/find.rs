@@ -275,7 +275,8 @@ impl Finder<'_> {
             }
         }
         if self.args.min_depth == 0 {
-            self.entry(&seen, &place, &place.at).await?;
+            self.entry(&seen, &place, &place.at, place.at.path())
+                .await?;
         }
         if !seen.is_directory() || self.args.max_depth == 0 {
             return Ok(());
@@ -286,14 +287,15 @@ impl Finder<'_> {
         let base = depth(&place);
         let (fs, depth_max) = (&place.fs, self.args.max_depth);
         let mut walk = match self.args.asked.stored_in.is_empty() {
-            true => fs.walk_to(&place.at, place.when, depth_max),
-            false => fs.walk_with_extents(&place.at, place.when, depth_max),
+            true => fs.walk_deep(&place.at, place.when, depth_max),
+            false => fs.walk_deep_with_extents(&place.at, place.when, depth_max),
         };
-        while let Some(walked) = walk.try_next().await? {
-            if self.args.min_depth <= 1
-                || walked.address.names().count() - base >= self.args.min_depth
-            {
-                self.entry(&walked.entry, &place, &walked.address).await?;
+        while let Some(reached) = walk.try_next().await? {
+            let (path, walked) = (reached.path(), reached.walked);
+            let names = path.split(|byte| *byte == b'/');
+            if self.args.min_depth <= 1 || names.count() - base >= self.args.min_depth {
+                self.entry(&walked.entry, &place, &walked.address, &path)
+                    .await?;
             }
         }
         Ok(())
@@ -350,11 +352,17 @@ impl Finder<'_> {
         };
         while let Some(found) = page {
             for file in found.files {
-                let at = place.at.join(&file.path)?;
+                // The path may be too long for an address.
+                let below = file
+                    .path
+                    .split(|byte| *byte == b'/')
+                    .filter(|it| !it.is_empty());
+                let names = Vec::from_iter(place.at.names().chain(below));
+                let path = names.join(&b'/');
                 let entry = Entry::from_wire(file.entry.unwrap_or_default())?;
-                let is_deep = at.names().count() - depth(place) >= self.args.min_depth;
-                if is_deep && self.holds(&entry, &at) {
-                    self.show(&entry, place, &at)?;
+                let is_deep = names.len() - depth(place) >= self.args.min_depth;
+                if is_deep && self.holds(&entry, &path) {
+                    self.show(&entry, place, &path)?;
                 }
             }
             page = search.next_page().await?;
@@ -386,19 +394,25 @@ impl Finder<'_> {
         Ok(is_there(&seen))
     }
 
-    async fn entry(&mut self, entry: &Entry, place: &ResolvedAddress, at: &Address) -> Outcome {
-        match self.holds(entry, at) && self.is_stored_there(entry, place, at).await? {
-            true => self.show(entry, place, at),
+    /// `at` lacks the beginning of a `path` that is too long for an address.
+    async fn entry(
+        &mut self,
+        entry: &Entry,
+        place: &ResolvedAddress,
+        at: &Address,
+        path: &[u8],
+    ) -> Outcome {
+        match self.holds(entry, path) && self.is_stored_there(entry, place, at).await? {
+            true => self.show(entry, place, path),
             false => Ok(()),
         }
     }
 
-    fn holds(&self, entry: &Entry, at: &Address) -> bool {
-        self.predicate.holds(entry, &[b"/", at.path()].concat())
+    fn holds(&self, entry: &Entry, path: &[u8]) -> bool {
+        self.predicate.holds(entry, &[b"/", path].concat())
     }
 
-    fn show(&mut self, entry: &Entry, place: &ResolvedAddress, at: &Address) -> Outcome {
-        let path = at.path();
+    fn show(&mut self, entry: &Entry, place: &ResolvedAddress, path: &[u8]) -> Outcome {
         let shown = [b"/", path].concat();
         let mut item = entry::item(place, entry, path, &shown, self.detail);
         entry::show_names(&mut item, entry, &self.names);

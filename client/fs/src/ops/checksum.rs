@@ -46,8 +46,9 @@ impl Fs {
             size: 0,
             files: 0,
         };
-        let mut walk = self.walk(at, moment.when());
-        while let Some(walked) = walk.try_next().await? {
+        let mut walk = self.walk_deep(at, moment.when(), usize::MAX);
+        while let Some(reached) = walk.try_next().await? {
+            let walked = &reached.walked;
             let entry = &walked.entry;
             if entry.is_file() && is_unfinished(&entry.name) {
                 continue;
@@ -56,7 +57,7 @@ impl Fs {
                 sum.files += 1;
                 sum.size += entry.size;
             }
-            let mut line = walked.address.path()[at.path().len()..].to_vec();
+            let mut line = reached.path().split_off(at.path().len());
             line.push(0);
             line.push(entry.kind as u8);
             line.extend_from_slice(&entry.size.to_be_bytes());

@@ -132,9 +132,10 @@ async fn first_off(fs: &Fs, mut entries: Vec<Threatened>) -> Result<Option<Threa
 
 /// Does the same for the files below a directory. Only those with extents count: contents in records keep their history.
 async fn first_off_below(fs: &Fs, top: &Address) -> Result<Option<Threatened>, Refusal> {
-    let mut walk = fs.walk(top, When::Head);
+    let mut walk = fs.walk_deep(top, When::Head, usize::MAX);
     let (mut files, mut last_parent) = (Vec::new(), None);
-    while let Some(walked) = unless_refused(walk.try_next().await)?.flatten() {
+    while let Some(reached) = unless_refused(walk.try_next().await)?.flatten() {
+        let walked = reached.walked;
         // All files of a directory have the same policy.
         if walked.entry.extents == 0 || last_parent == Some(walked.entry.parent) {
             continue;

@@ -28,6 +28,7 @@ mod history;
 mod host;
 mod last_copy;
 mod library;
+mod long_paths;
 mod manual;
 mod members;
 mod mirrors;

@@ -27,11 +27,12 @@ pub(super) async fn add(fs: &Fs, tree: u64, lsn: u64, steps: &mut [Step]) -> Res
         .filter(|it| matches!(it.action, MergeAction::Add | MergeAction::Replace))
         .map(|it| it.path.clone())
         .collect();
-    let mut walk = fs.walk(&Address::root(tree), When::Lsn(lsn));
+    let mut walk = fs.walk_deep(&Address::root(tree), When::Lsn(lsn), usize::MAX);
     while !wanted.is_empty()
-        && let Some(found) = walk.try_next().await?
+        && let Some(reached) = walk.try_next().await?
     {
-        let path = Bytes::from([b"/", found.address.path()].concat());
+        let path = Bytes::from([b"/", &reached.path()[..]].concat());
+        let found = reached.walked;
         if !new.contains(&path)
             && let Some(index) = wanted.remove(&found.entry.inode)
         {
@@ -59,14 +60,15 @@ pub(super) async fn only_in_main(fs: &Fs, steps: &[Step]) -> Result<BTreeMap<u64
         }
     }
     let mut paths = BTreeMap::new();
-    let mut walk = fs.walk(&Address::root(MAIN_TREE), When::Head);
+    let mut walk = fs.walk_deep(&Address::root(MAIN_TREE), When::Head, usize::MAX);
     while !wanted.is_empty()
-        && let Some(found) = walk.try_next().await?
+        && let Some(reached) = walk.try_next().await?
     {
-        let (parent, name) = (found.entry.parent, found.entry.name);
-        if !with_steps.contains(&Slot { parent, name }) && wanted.remove(&found.entry.inode) {
-            let path = Bytes::from([b"/", found.address.path()].concat());
-            paths.insert(found.entry.inode, path);
+        let entry = &reached.walked.entry;
+        let (parent, name) = (entry.parent, entry.name.clone());
+        if !with_steps.contains(&Slot { parent, name }) && wanted.remove(&entry.inode) {
+            let path = Bytes::from([b"/", &reached.path()[..]].concat());
+            paths.insert(entry.inode, path);
         }
     }
     Ok(paths)

@@ -307,7 +307,7 @@ async fn files_at(
     if !top.is_directory() {
         return Ok(vec![(top.inode, Summary::of(&top))]);
     }
-    let mut walk = fs.walk_deep(&at, when);
+    let mut walk = fs.walk_deep(&at, when, usize::MAX);
     while let Some(found) = unless_refused(walk.try_next().await)?.flatten() {
         let entry = &found.walked.entry;
         if !entry.is_directory() {

@@ -294,7 +294,7 @@ impl Export<'_> {
     /// of the main tree. Others that it has inherited are written, because the main tree no longer has them.
     async fn files(&self, tree: u64, top: PathBuf, met: &mut Met) -> Outcome {
         let when = When::Lsn(self.lsns.end - 1);
-        let mut walk = self.fs.walk_deep(&Address::root(tree), when);
+        let mut walk = self.fs.walk_deep(&Address::root(tree), when, usize::MAX);
         // An undo brings a directory back without changing the entries below it.
         let mut new_directories = BTreeSet::new();
         while let Some(reached) = walk.try_next().await? {

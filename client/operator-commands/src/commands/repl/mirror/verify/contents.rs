@@ -108,8 +108,8 @@ impl<'a> Place<'a> {
     fn walk(&self, fs: &Fs) -> BoxStream<'static, Result<Reached, Refusal>> {
         let (root, when) = (Address::root(self.tree), When::Lsn(self.lsn));
         match self.is_present() {
-            true => fs.walk_deep_with_extents(&root, when),
-            false => fs.walk_deep(&root, when),
+            true => fs.walk_deep_with_extents(&root, when, usize::MAX),
+            false => fs.walk_deep(&root, when, usize::MAX),
         }
     }
 
