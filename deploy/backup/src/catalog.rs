@@ -84,6 +84,19 @@ impl Catalog {
     }
 }
 
+/// Returns the last LSN that the log of a backup shares with that of the newest one. The cluster has given up the records
+/// after it, in a promotion or a rewind, and uses their LSNs again. Damaged bases are passed over.
+pub(crate) async fn shared_until(backup: &Backup) -> Result<u64, Refusal> {
+    let live = Catalog::read(&backup.archive).await?.live;
+    for number in live.into_iter().rev().take_while(|it| *it > backup.number) {
+        match Backup::read(&backup.archive, number).await {
+            Err(refusal) if refusal.code() == Code::Corrupt => {}
+            newest => return Ok(backup.base.lineage.common_until(&newest?.base.lineage)),
+        }
+    }
+    Ok(u64::MAX)
+}
+
 pub(crate) fn no_backup(archive: &Archive, number: Option<u64>) -> Refusal {
     let target = &archive.store.target;
     let Some(number) = number else {

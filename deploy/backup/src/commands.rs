@@ -25,7 +25,7 @@ use futures::future::LocalBoxFuture;
 use serde_json::{Value, json};
 
 use crate::archive::Archive;
-use crate::catalog::{Backup, Catalog};
+use crate::catalog::{Backup, Catalog, shared_until};
 use crate::lease::Lease;
 use crate::losses::Top;
 use crate::replaying::{self, Replayed, Wanted};
@@ -162,11 +162,12 @@ impl Reading {
         using: impl AsyncFnOnce(&Reached) -> Outcome,
     ) -> Outcome {
         let (archive, mut leases) = (self.location.open(call).await?, Vec::new());
-        let reached = Box::pin(self.reach(call, &archive, need, &mut leases)).await;
-        let outcome = match reached {
-            Ok(reached) => Box::pin(using(&reached)).await,
-            Err(refusal) => Err(refusal.into()),
-        };
+        let outcome = async {
+            let reached = Box::pin(self.reach(call, &archive, need, &mut leases)).await?;
+            Box::pin(self.check_history(call, &reached)).await?;
+            Box::pin(using(&reached)).await
+        }
+        .await;
         for lease in leases {
             lease.release().await;
         }
@@ -220,6 +221,34 @@ impl Reading {
         Box::pin(self.replay(call, backup, Wanted::Lsn(lsn), leases)).await
     }
 
+    /// An LSN that the cluster has given up names another tree there, so it needs `--backup`. Other moments get a warning.
+    async fn check_history(&self, call: &Call, reached: &Reached) -> Result<(), Refusal> {
+        let (number, wanted) = (reached.backup.number, wanted(call));
+        let given_up = match Box::pin(shared_until(&reached.backup)).await {
+            Ok(shared_lsn) if reached.replayed.moment.lsn > shared_lsn => {
+                given_up_after(number, shared_lsn)
+            }
+            Ok(_) => return Ok(()),
+            // A later backup must not keep this one from being restored.
+            Err(refusal) => {
+                let what = "cannot check whether this moment was given up";
+                call.messages
+                    .warning(&format!("warning: {what}: {refusal}"));
+                return Ok(());
+            }
+        };
+        if self.backup.is_none() && matches!(wanted, Wanted::Lsn(_)) {
+            let advice = format!(
+                "To read those records, add --backup {number}. Otherwise choose a moment of a later backup; dfsctl backup list shows them"
+            );
+            return Err(wanted.refuse(Code::Trimmed, given_up, advice));
+        }
+        call.messages.warning(&format!(
+            "warning: {given_up}; this moment includes some of them"
+        ));
+        Ok(())
+    }
+
     async fn replay(
         &self,
         call: &Call,
@@ -241,6 +270,12 @@ impl Reading {
         let replayed = Box::pin(replaying::replay(&backup, wanted, work_dir)).await?;
         Ok(Reached { backup, replayed })
     }
+}
+
+fn given_up_after(backup: u64, lsn: u64) -> String {
+    format!(
+        "the records of backup {backup} after lsn {lsn} were given up in a promotion or a rewind"
+    )
 }
 
 impl Reached {

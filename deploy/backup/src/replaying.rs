@@ -92,6 +92,7 @@ pub(crate) async fn choose_from(
     mut numbers: Vec<u64>,
 ) -> Result<Backup, Refusal> {
     let (mut later, mut before, mut damage) = (None::<End>, None::<End>, None::<Refusal>);
+    let (mut later_lineage, mut shared_lsn) = (None, u64::MAX);
     while let Some(number) = numbers.pop() {
         let backup = match Backup::read(archive, number).await {
             // Backups overlap, and an earlier one needs no later base.
@@ -105,27 +106,33 @@ pub(crate) async fn choose_from(
             return Ok(further(backup, numbers.pop()).await);
         }
         if wanted.compared_with(&backup.start()).is_lt() {
-            later = Some(backup.start());
+            (later, later_lineage) = (Some(backup.start()), Some(backup.base.lineage));
             continue;
         }
         match backup.end().await {
             // While a new backup catches up, the one before it reaches further.
-            Ok(end) if wanted.compared_with(&end).is_gt() && before.is_none() => before = Some(end),
+            Ok(end) if wanted.compared_with(&end).is_gt() && before.is_none() => {
+                before = Some(end);
+                shared_lsn = later_lineage
+                    .as_ref()
+                    .map_or(u64::MAX, |it| it.common_until(&backup.base.lineage));
+            }
             Ok(end) if wanted.compared_with(&end).is_gt() => break,
             // Damage at the end does not matter for an earlier moment.
             Err(refusal) if refusal.code() != Code::Corrupt => return Err(refusal),
             _ => return Ok(backup),
         }
     }
-    if let Some(refusal) = damage {
-        return Err(refusal);
-    }
-    let next = later.unwrap_or_default();
+    Err(damage.unwrap_or_else(|| missing(wanted, before, later.unwrap_or_default(), shared_lsn)))
+}
+
+/// Refuses a moment between the end of one backup and the start of the next. Their logs are equal up to `shared_lsn`.
+fn missing(wanted: Wanted, before: Option<End>, next: End, shared_lsn: u64) -> Refusal {
     let (begins, advice) = (
         shown(next.lsn, next.time_us),
         format!("Use that moment: --at {}", next.lsn),
     );
-    Err(match before {
+    match before {
         Some(end) if next.lsn == 0 => wanted.beyond(end.lsn, end.time_us),
         Some(end) => {
             let why = format!(
@@ -134,7 +141,8 @@ pub(crate) async fn choose_from(
             );
             let advice = format!(
                 "Use the moment before it, --at {}, or the one after it, --at {}",
-                end.lsn, next.lsn
+                end.lsn.min(shared_lsn),
+                next.lsn
             );
             wanted.refuse(Code::Trimmed, why, advice)
         }
@@ -143,7 +151,7 @@ pub(crate) async fn choose_from(
             format!("its oldest moment is {begins}"),
             advice,
         ),
-    })
+    }
 }
 
 /// Returns the backup before the newest one if it reaches further, because the newest one has not caught up.

@@ -4,7 +4,7 @@ use dfs_cli::{Call, Outcome, calendar, figures};
 use dfs_wire::Refusal;
 use serde_json::json;
 
-use super::Location;
+use super::{Location, given_up_after};
 use crate::archive::Archive;
 use crate::catalog::{Backup, Catalog, End, last_check};
 
@@ -32,7 +32,7 @@ pub struct Args {
 pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let archive = args.location.open(call).await?;
     let (mut list, mut last_lsn) = (call.output.list("BackupList", COLUMNS.to_vec()), 0);
-    let (mut gaps, mut incomplete) = (Vec::new(), Vec::new());
+    let (mut gaps, mut incomplete, mut logs) = (Vec::new(), Vec::new(), Vec::new());
     let live = Catalog::read(&archive).await?.live;
     if live.is_empty() {
         call.messages.note("the archive has no finished backup");
@@ -71,12 +71,14 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         };
         list.push(end.lsn, item)?;
         last_lsn = last_lsn.max(end.lsn);
+        logs.push((backup, end));
     }
     list.end(last_lsn, false)?;
     if !gaps.is_empty() {
         call.messages
             .note(&format!("no backup has the LSNs {}", gaps.join(", ")));
     }
+    note_other_histories(call, &logs);
     for number in incomplete {
         call.messages.note(&format!(
             "backup {number} lacks bytes that the cluster had lost; dfsctl backup verify --backup {number} names the files"
@@ -94,6 +96,20 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         ));
     }
     Ok(())
+}
+
+/// Names the backups with records that the log of the newest one does not have.
+fn note_other_histories(call: &Call, all: &[(Backup, End)]) {
+    let Some(((newest, _), earlier)) = all.split_last() else {
+        return;
+    };
+    for (backup, end) in earlier {
+        let shared_lsn = backup.base.lineage.common_until(&newest.base.lineage);
+        if end.lsn > shared_lsn {
+            call.messages
+                .note(&given_up_after(backup.number, shared_lsn));
+        }
+    }
 }
 
 async fn read(archive: &Archive, number: u64) -> Result<(Backup, End), Refusal> {

@@ -2,23 +2,30 @@
 use super::{address, follows, pair, put};
 use crate::backups::archived;
 use crate::system::lsn;
+use std::fmt::Display;
 
 #[test]
-fn a_snapshot_is_not_restored_from_a_history_that_was_given_up() {
+fn nothing_is_silently_restored_from_a_history_that_was_given_up() {
     let (east, west) = pair();
     let (at_east, at_west) = (address(&east), address(&west));
     let both = lsn(&east.steps("backup schedule ./archive; touch /both"));
     archived(&east, both);
     follows(&west, both);
-    west.steps("repl promote west --force; touch /good; snapshot create / monday");
+    let good = lsn(&west.steps("repl promote west --force; touch /good"));
+    west.steps("snapshot create / monday");
     let many: String = (0..40).map(|n| format!(" /{n}")).collect();
+    let abandoned = lsn(&east.steps(&format!("mkdir{many}; touch /abandoned")));
     archived(
         &east,
-        lsn(&east.steps(&format!("mkdir{many}; touch /abandoned"))),
+        lsn(&east.steps("snapshot create / lost; touch /after")),
     );
+    let time_us = east.json("stat /abandoned")["version_time_us"].as_u64();
+    let time = dfs_cli::calendar::format(time_us.expect("a time"));
     east.steps(&format!(
         "repl rewind east --peer {at_west} --export ./diverged"
     ));
+    // The log of west is then the longer one, so the next backup follows a gap.
+    let in_gap = lsn(&west.steps(&format!("mkdir{many}; rm{many}; touch /in-gap")));
     follows(&east, put(&west, "late"));
     west.steps(&format!("repl demote west --peer {at_east}"));
     archived(
@@ -30,4 +37,37 @@ fn a_snapshot_is_not_restored_from_a_history_that_was_given_up() {
         "backup restore ./archive --at snap/monday --to-dir new".split(' '),
     );
     assert!(said.contains("no backup has the whole state"), "{said}");
+
+    let given_up = "the records of backup 1 after lsn";
+    assert!(
+        east.run(["backup", "list", "./archive"])
+            .stderr
+            .contains(given_up)
+    );
+    let replay = |at: &dyn Display| format!("replay ./archive / --at {at} -o name");
+    let said = east.refused(12, replay(&good).split(' '));
+    assert!(
+        said.contains(given_up) && said.contains("add --backup 1"),
+        "{said}"
+    );
+    for line in [
+        replay(&abandoned) + " --backup 1",
+        replay(&time) + " -q",
+        replay(&"snap/lost"),
+    ] {
+        let ended = east.run(line.split(' '));
+        let names = String::from_utf8_lossy(&ended.stdout);
+        assert!(
+            names.contains("/abandoned") && ended.stderr.contains(given_up),
+            "{ended:?}"
+        );
+    }
+    let said = east.refused(12, replay(&in_gap).split(' '));
+    let (_, advised) = said.split_once("before it, --at ").expect("advice");
+    let (before_gap, _) = advised.split_once(',').expect("an LSN");
+    let shared = east.run(replay(&before_gap).split(' '));
+    assert!(
+        shared.code == 0 && !shared.stderr.contains(given_up),
+        "{shared:?}"
+    );
 }
