@@ -47,6 +47,9 @@ pub(crate) struct Running {
     /// The URL of its gateway for S3; absent: it has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) s3: Option<String>,
+    /// The directories of further materializers that do not run, because they were removed from the cluster.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) removed: Vec<PathBuf>,
     /// False until the system has answered for the first time. After that it stays true, even if the system is
     /// killed.
     pub(crate) ready: bool,

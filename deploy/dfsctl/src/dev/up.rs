@@ -10,6 +10,8 @@ use dfs_cli::profile::{self, Profiles};
 use dfs_cli::{Call, Exit, Failure, Outcome};
 use dfs_env::hex;
 use dfs_node::config::{ClusterConfig, EncryptionConfig, NodeConfig, RoleName};
+use dfs_node::directory::Directory;
+use dfs_node::process::Node;
 use serde_json::json;
 use std::cmp::Ordering;
 use std::fs::File;
@@ -349,14 +351,15 @@ async fn start_here(
         },
         cluster_id: hex::encode(&node.roles().cluster_id),
         directory: Some(directory.path().to_path_buf()),
+        removed: Vec::new(),
         ready: false,
     };
     // The node now holds the lock, so no other process writes this file.
     directory.write_state(&running)?;
     let mut nodes = Nodes::from(node);
-    let address = &running.address;
-    let others = (2..=materializers).map(|number| replica(directory, &config, address, number));
-    let completed = complete(call, &mut nodes, others.collect(), signals).await;
+    let configure = |number| replica(directory, &config, &running.address, number);
+    let others = (2..=materializers).map(configure).collect();
+    let completed = complete(call, &mut nodes, others, &mut running.removed, signals).await;
     if !matches!(completed, Ok(None)) {
         nodes.stop().await;
         return completed.map(|end| Err(end.unwrap_or(End::Done)));
@@ -374,17 +377,22 @@ async fn start_here(
     Ok(Ok((nodes, running)))
 }
 
-/// Starts the other nodes and waits until all serve. Returns `Some` if a signal came first.
+/// Starts the other nodes, except for removed ones, and waits until all serve. Returns `Some` if a signal came first.
 async fn complete(
     call: &Call,
     nodes: &mut Nodes,
     others: Vec<NodeConfig>,
+    removed: &mut Vec<PathBuf>,
     signals: &mut Signals,
 ) -> Outcome<Option<End>> {
     for config in others {
-        match system::start(call, config, signals).await? {
-            Ok(node) => nodes.others.push(node),
-            Err(end) => return Ok(Some(end)),
+        match system::start(call, config.clone(), signals).await {
+            Ok(Ok(node)) => nodes.others.push(node),
+            Ok(Err(end)) => return Ok(Some(end)),
+            Err(_) if Box::pin(was_removed(call, &nodes.first, &config)).await => {
+                removed.push(config.dir)
+            }
+            Err(failure) => return Err(failure),
         }
     }
     tokio::select! {
@@ -393,6 +401,16 @@ async fn complete(
         refusal = nodes.failed() => Err(refusal.into()),
         end = signals.next() => Ok(Some(end)),
     }
+}
+
+/// Returns whether the node in this directory has left the cluster, so that it can never start again.
+async fn was_removed(call: &Call, first: &Node, config: &NodeConfig) -> bool {
+    let (opened, members) = (
+        Directory::open(&call.env, config).await,
+        first.roles().members(),
+    );
+    let mut removed = members.members.iter().filter(|it| it.removed);
+    opened.is_ok_and(|own| removed.any(|it| it.node_id == own.node_id()))
 }
 
 /// Returns the configuration of a further materializer. It is a separate node, as it would be in a separate process.
@@ -582,6 +600,13 @@ fn tell(call: &Call, directory: &DevDirectory, running: &Running, how: &str) -> 
         "materializers": materializers, "cluster_id": cluster_id, "dir": path.to_string(), "profile": profile,
     });
     s3::describe(running, directory, &mut text, &mut fields);
+    for removed in &running.removed {
+        call.messages.note(&format!(
+            "warning: the materializer in {} was removed, and does not run\n  do: to get a new one, move this directory \
+             elsewhere, and restart the system",
+            removed.display()
+        ));
+    }
     call.output
         .result("DevSystem", 0, fields, address.as_bytes(), &text)
 }

@@ -1,5 +1,5 @@
 //! Tests the first hour of a user: start, put, remove, look back, restore by reference, stop, and start again.
-use crate::system::{System, assert_equal_trees, lsn};
+use crate::system::{System, assert_equal_trees, lsn, until};
 use std::os::unix::fs::{PermissionsExt, symlink};
 
 /// Creates a tree with everything that is easily lost: empty directories, links, modes, and unusual names.
@@ -189,6 +189,18 @@ fn three_materializers_hold_one_tree() {
     assert_eq!(system.ok(["cat", "/f"]), "one");
     let all: Vec<serde_json::Value> = materializers();
     assert_eq!((all.len(), of_role(&all, "primary")), (3, 1), "{all:#?}");
+
+    system.steps("node remove materializer/3; dev down");
+    let said = system.run(["dev", "up", "--port", "0"]).stderr;
+    assert!(said.contains("replica-3 was removed"), "{said}");
+    assert_eq!(system.ok(["cat", "/f"]), "one");
+    system.ok(["dev", "down"]);
+    std::fs::rename(system.path("dev/replica-3"), system.path("removed")).expect("moved");
+    system.ok(["dev", "up", "--port", "0"]);
+    until("healthy", || {
+        (system.run(["status"]).code == 0).then_some(())
+    });
+    assert_eq!(materializers().len(), 3);
 }
 
 #[test]
