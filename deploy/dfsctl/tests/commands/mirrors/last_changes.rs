@@ -53,11 +53,9 @@ fn a_verification_and_a_rewind_reach_paths_that_a_rename_has_made_too_long() {
     let rewind = format!("repl rewind east --peer {} -y --export x", address(&west));
     let ended = east.run(rewind.split(' '));
     assert_eq!(ended.code, 0, "{}", ended.stderr);
-    assert!(
-        ended.stderr.contains("x/long has 2 files"),
-        "{}",
-        ended.stderr
-    );
+    for note in ["x/long has 2 files", "now name other changes"] {
+        assert!(ended.stderr.contains(note), "{}", ended.stderr);
+    }
     let read = |name: String| std::fs::read_to_string(east.path(&name)).expect("exported");
     for (number, path) in [(1, near), (2, far)] {
         assert_eq!(
