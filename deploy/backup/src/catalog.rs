@@ -2,7 +2,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use dfs_wire::{Code, Refusal};
+use dfs_wire::{Code, Refusal, v1};
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 
 use crate::archive::{Archive, Hashed};
@@ -84,17 +84,39 @@ impl Catalog {
     }
 }
 
-/// Returns the last LSN that the log of a backup shares with that of the newest one. The cluster has given up the records
-/// after it, in a promotion or a rewind, and uses their LSNs again. Damaged bases are passed over.
-pub(crate) async fn shared_until(backup: &Backup) -> Result<u64, Refusal> {
-    let live = Catalog::read(&backup.archive).await?.live;
-    for number in live.into_iter().rev().take_while(|it| *it > backup.number) {
-        match Backup::read(&backup.archive, number).await {
-            Err(refusal) if refusal.code() == Code::Corrupt => {}
-            newest => return Ok(backup.base.lineage.common_until(&newest?.base.lineage)),
-        }
+/// The log with which backups are compared. A promotion or a rewind gives up records, and the cluster uses their LSNs again.
+/// The default has given up nothing.
+#[derive(Default)]
+pub(crate) struct History(Option<v1::LogLineage>);
+
+impl History {
+    pub(crate) fn of(lineage: v1::LogLineage) -> History {
+        History(Some(lineage))
     }
-    Ok(u64::MAX)
+
+    /// Returns that of the newest backup whose base is not damaged.
+    pub(crate) async fn newest(archive: &Archive, catalog: &Catalog) -> Result<History, Refusal> {
+        for number in catalog.live.iter().rev() {
+            match Backup::read(archive, *number).await {
+                Err(refusal) if refusal.code() == Code::Corrupt => {}
+                newest => return Ok(History::of(newest?.base.lineage)),
+            }
+        }
+        Ok(History::default())
+    }
+
+    /// Returns the last LSN that this log shares with a backup, if it has given up the backup's record at `lsn`.
+    pub(crate) fn given_up_after(&self, backup: &Backup, lsn: u64) -> Option<u64> {
+        let shared_lsn = self.0.as_ref()?.common_until(&backup.base.lineage);
+        (shared_lsn < lsn).then_some(shared_lsn)
+    }
+}
+
+/// Names the records of a backup that were given up.
+pub(crate) fn given_up_records(backup: u64, shared_lsn: u64) -> String {
+    format!(
+        "the records of backup {backup} after lsn {shared_lsn} were given up in a promotion or a rewind"
+    )
 }
 
 pub(crate) fn no_backup(archive: &Archive, number: Option<u64>) -> Refusal {

@@ -25,7 +25,7 @@ use futures::future::LocalBoxFuture;
 use serde_json::{Value, json};
 
 use crate::archive::Archive;
-use crate::catalog::{Backup, Catalog, shared_until};
+use crate::catalog::{Backup, Catalog, History, given_up_records};
 use crate::lease::Lease;
 use crate::losses::Top;
 use crate::replaying::{self, Replayed, Wanted};
@@ -162,18 +162,18 @@ impl Reading {
         using: impl AsyncFnOnce(&Reached) -> Outcome,
     ) -> Outcome {
         let (archive, mut leases) = (self.location.open(call).await?, Vec::new());
-        let outcome = async {
-            let reached = Box::pin(self.reach(call, &archive, need, &mut leases)).await?;
-            Box::pin(self.check_history(call, &reached)).await?;
-            Box::pin(using(&reached)).await
-        }
-        .await;
+        let reached = Box::pin(self.reach(call, &archive, need, &mut leases)).await;
+        let outcome = match reached {
+            Ok(reached) => Box::pin(using(&reached)).await,
+            Err(refusal) => Err(refusal.into()),
+        };
         for lease in leases {
             lease.release().await;
         }
         self.work.end(outcome)
     }
 
+    /// An LSN that was given up needs `--backup`. Other moments with such records get a warning.
     async fn reach(
         &self,
         call: &Call,
@@ -181,12 +181,50 @@ impl Reading {
         need: Need,
         leases: &mut Vec<Lease>,
     ) -> Result<Reached, Refusal> {
-        let wanted = wanted(call);
-        if !matches!(wanted, Wanted::Snapshot(_)) {
-            let backup = Box::pin(replaying::choose(archive, wanted, self.backup)).await?;
-            return Box::pin(self.replay(call, backup, wanted, leases)).await;
+        let (wanted, catalog) = (wanted(call), Catalog::read(archive).await?);
+        let numbers = catalog.select(archive, self.backup)?;
+        let history = match Box::pin(History::newest(archive, &catalog)).await {
+            // A later backup must not keep the named one from being restored.
+            Err(refusal) if self.backup.is_some() => {
+                let what = "cannot check whether this moment was given up";
+                call.messages
+                    .warning(&format!("warning: {what}: {refusal}"));
+                History::default()
+            }
+            read => read?,
+        };
+        let reached = if matches!(wanted, Wanted::Snapshot(_)) {
+            Box::pin(self.reach_snapshot(call, archive, need, numbers, leases)).await?
+        } else {
+            let any = History::default();
+            let required = if self.backup.is_some() {
+                &any
+            } else {
+                &history
+            };
+            let backup = Box::pin(replaying::choose(archive, wanted, numbers, required)).await?;
+            Box::pin(self.replay(call, backup, wanted, leases)).await?
+        };
+        let (backup, lsn) = (&reached.backup, reached.replayed.moment.lsn);
+        if let Some(shared_lsn) = history.given_up_after(backup, lsn) {
+            let given_up = given_up_records(backup.number, shared_lsn);
+            call.messages.warning(&format!(
+                "warning: {given_up}; this moment includes some of them"
+            ));
         }
-        let mut numbers = Catalog::read(archive).await?.select(archive, self.backup)?;
+        Ok(reached)
+    }
+
+    /// Searches these backups for the snapshot of `--at`, the newest first.
+    async fn reach_snapshot(
+        &self,
+        call: &Call,
+        archive: &Archive,
+        need: Need,
+        mut numbers: Vec<u64>,
+        leases: &mut Vec<Lease>,
+    ) -> Result<Reached, Refusal> {
+        let wanted = wanted(call);
         let (lsn, lineage) = loop {
             let number = *numbers.last().ok_or_else(|| wanted.no_snapshot())?;
             let backup = Backup::read(archive, number).await?;
@@ -197,19 +235,15 @@ impl Reading {
                 Err(refusal) => return Err(refusal),
             }
         };
-        let chosen = Box::pin(replaying::choose_from(archive, Wanted::Lsn(lsn), numbers)).await;
-        // After a rewind, an older backup may have this LSN in the history that was given up.
-        let chosen =
-            chosen.and_then(
-                |backup| match backup.base.lineage.common_until(&lineage) >= lsn {
-                    true => Ok(backup),
-                    false => Err(Refusal::new(
-                        Code::Trimmed,
-                        "the backup",
-                        "it has another history",
-                    )),
-                },
-            );
+        // After a rewind, an older backup may have this LSN in another history than that of the snapshot.
+        let history = History::of(lineage);
+        let chosen = Box::pin(replaying::choose(
+            archive,
+            Wanted::Lsn(lsn),
+            numbers,
+            &history,
+        ))
+        .await;
         let backup = chosen.map_err(|refusal| match refusal.code() {
             Code::Trimmed => {
                 let why = format!("it has the tree of this snapshot, but no backup has the whole state at lsn {lsn}");
@@ -219,34 +253,6 @@ impl Reading {
             _ => refusal,
         })?;
         Box::pin(self.replay(call, backup, Wanted::Lsn(lsn), leases)).await
-    }
-
-    /// An LSN that the cluster has given up names another tree there, so it needs `--backup`. Other moments get a warning.
-    async fn check_history(&self, call: &Call, reached: &Reached) -> Result<(), Refusal> {
-        let (number, wanted) = (reached.backup.number, wanted(call));
-        let given_up = match Box::pin(shared_until(&reached.backup)).await {
-            Ok(shared_lsn) if reached.replayed.moment.lsn > shared_lsn => {
-                given_up_after(number, shared_lsn)
-            }
-            Ok(_) => return Ok(()),
-            // A later backup must not keep this one from being restored.
-            Err(refusal) => {
-                let what = "cannot check whether this moment was given up";
-                call.messages
-                    .warning(&format!("warning: {what}: {refusal}"));
-                return Ok(());
-            }
-        };
-        if self.backup.is_none() && matches!(wanted, Wanted::Lsn(_)) {
-            let advice = format!(
-                "To read those records, add --backup {number}. Otherwise choose a moment of a later backup; dfsctl backup list shows them"
-            );
-            return Err(wanted.refuse(Code::Trimmed, given_up, advice));
-        }
-        call.messages.warning(&format!(
-            "warning: {given_up}; this moment includes some of them"
-        ));
-        Ok(())
     }
 
     async fn replay(
@@ -270,12 +276,6 @@ impl Reading {
         let replayed = Box::pin(replaying::replay(&backup, wanted, work_dir)).await?;
         Ok(Reached { backup, replayed })
     }
-}
-
-fn given_up_after(backup: u64, lsn: u64) -> String {
-    format!(
-        "the records of backup {backup} after lsn {lsn} were given up in a promotion or a rewind"
-    )
 }
 
 impl Reached {

@@ -14,7 +14,7 @@ use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Code, Refusal, v1};
 
 use crate::archive::Archive;
-use crate::catalog::{Backup, Catalog, End};
+use crate::catalog::{Backup, End, History, given_up_records};
 use crate::chain::kinds;
 use crate::messages::Chunk;
 use crate::source::Packs;
@@ -75,24 +75,15 @@ pub(crate) fn shown(lsn: u64, time_us: u64) -> String {
     format!("lsn {lsn} of {}", calendar::format(time_us))
 }
 
-/// Returns the newest backup that has the moment. `only` names the backup to use.
+/// Returns the last of these backups that has the moment. It refuses an LSN that `history` has given up.
 pub(crate) async fn choose(
     archive: &Archive,
     wanted: Wanted,
-    only: Option<u64>,
-) -> Result<Backup, Refusal> {
-    let numbers = Catalog::read(archive).await?.select(archive, only)?;
-    Box::pin(choose_from(archive, wanted, numbers)).await
-}
-
-/// Returns the last of these backups that has the moment.
-pub(crate) async fn choose_from(
-    archive: &Archive,
-    wanted: Wanted,
     mut numbers: Vec<u64>,
+    history: &History,
 ) -> Result<Backup, Refusal> {
     let (mut later, mut before, mut damage) = (None::<End>, None::<End>, None::<Refusal>);
-    let (mut later_lineage, mut shared_lsn) = (None, u64::MAX);
+    let mut shared_lsn = None;
     while let Some(number) = numbers.pop() {
         let backup = match Backup::read(archive, number).await {
             // Backups overlap, and an earlier one needs no later base.
@@ -106,28 +97,41 @@ pub(crate) async fn choose_from(
             return Ok(further(backup, numbers.pop()).await);
         }
         if wanted.compared_with(&backup.start()).is_lt() {
-            (later, later_lineage) = (Some(backup.start()), Some(backup.base.lineage));
+            later = Some(backup.start());
             continue;
         }
         match backup.end().await {
             // While a new backup catches up, the one before it reaches further.
             Ok(end) if wanted.compared_with(&end).is_gt() && before.is_none() => {
+                shared_lsn = history.given_up_after(&backup, end.lsn);
                 before = Some(end);
-                shared_lsn = later_lineage
-                    .as_ref()
-                    .map_or(u64::MAX, |it| it.common_until(&backup.base.lineage));
             }
             Ok(end) if wanted.compared_with(&end).is_gt() => break,
             // Damage at the end does not matter for an earlier moment.
             Err(refusal) if refusal.code() != Code::Corrupt => return Err(refusal),
-            _ => return Ok(backup),
+            _ => return check_history(&backup, wanted, history).map(|()| backup),
         }
     }
     Err(damage.unwrap_or_else(|| missing(wanted, before, later.unwrap_or_default(), shared_lsn)))
 }
 
-/// Refuses a moment between the end of one backup and the start of the next. Their logs are equal up to `shared_lsn`.
-fn missing(wanted: Wanted, before: Option<End>, next: End, shared_lsn: u64) -> Refusal {
+/// An LSN that was given up names another tree in the cluster. A time or a snapshot has only one meaning.
+fn check_history(backup: &Backup, wanted: Wanted, history: &History) -> Result<(), Refusal> {
+    if let Wanted::Lsn(lsn) = wanted
+        && let Some(shared_lsn) = history.given_up_after(backup, lsn)
+    {
+        let number = backup.number;
+        let advice = format!(
+            "To read those records, add --backup {number}. Otherwise choose a moment of a later backup; dfsctl backup list shows them"
+        );
+        return Err(wanted.refuse(Code::Trimmed, given_up_records(number, shared_lsn), advice));
+    }
+    Ok(())
+}
+
+/// Refuses a moment between the end of one backup and the start of the next. The records of the first one after
+/// `shared_lsn` were given up.
+fn missing(wanted: Wanted, before: Option<End>, next: End, shared_lsn: Option<u64>) -> Refusal {
     let (begins, advice) = (
         shown(next.lsn, next.time_us),
         format!("Use that moment: --at {}", next.lsn),
@@ -141,7 +145,7 @@ fn missing(wanted: Wanted, before: Option<End>, next: End, shared_lsn: u64) -> R
             );
             let advice = format!(
                 "Use the moment before it, --at {}, or the one after it, --at {}",
-                end.lsn.min(shared_lsn),
+                shared_lsn.unwrap_or(end.lsn),
                 next.lsn
             );
             wanted.refuse(Code::Trimmed, why, advice)

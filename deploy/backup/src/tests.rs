@@ -14,7 +14,7 @@ use object_store::memory::InMemory;
 
 use crate::archive::Archive;
 use crate::base::{self, Sharing};
-use crate::catalog::{Catalog, base_name, chunk_name};
+use crate::catalog::{Backup, Catalog, History, base_name, chunk_name};
 use crate::chain::{Chain, Handover};
 use crate::lease::Lease;
 use crate::losses::{IfLost, Top};
@@ -124,8 +124,13 @@ impl World {
         Box::pin(chain.extend(&mut reader, until)).await
     }
 
+    async fn chosen(&self, wanted: Wanted) -> Result<Backup, Refusal> {
+        let numbers = Catalog::read(&self.archive).await?.live;
+        Box::pin(choose(&self.archive, wanted, numbers, &History::default())).await
+    }
+
     async fn replayed(&self, wanted: Wanted) -> Result<Replayed, Refusal> {
-        let backup = Box::pin(choose(&self.archive, wanted, None)).await?;
+        let backup = Box::pin(self.chosen(wanted)).await?;
         Box::pin(replay(&backup, wanted, None)).await
     }
 
@@ -549,7 +554,7 @@ async fn a_backup_with_records_of_another_copy_of_the_cluster_is_not_continued()
         assert_eq!(resumed.err().map(|it| it.code()), Some(Code::Mismatch));
     }
     assert!(world.base(2).await > 2 * BYTES as u64, "nothing is shared");
-    let newest = Box::pin(choose(&world.archive, Wanted::Newest, None)).await;
+    let newest = Box::pin(world.chosen(Wanted::Newest)).await;
     assert_eq!(newest.unwrap().number, 2);
     world.node.stop().await;
 }

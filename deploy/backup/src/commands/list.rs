@@ -4,9 +4,9 @@ use dfs_cli::{Call, Outcome, calendar, figures};
 use dfs_wire::Refusal;
 use serde_json::json;
 
-use super::{Location, given_up_after};
+use super::Location;
 use crate::archive::Archive;
-use crate::catalog::{Backup, Catalog, End, last_check};
+use crate::catalog::{Backup, Catalog, End, History, given_up_records, last_check};
 
 const COLUMNS: [Column; 6] = [
     Column::figure("BACKUP"),
@@ -32,12 +32,15 @@ pub struct Args {
 pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let archive = args.location.open(call).await?;
     let (mut list, mut last_lsn) = (call.output.list("BackupList", COLUMNS.to_vec()), 0);
-    let (mut gaps, mut incomplete, mut logs) = (Vec::new(), Vec::new(), Vec::new());
-    let live = Catalog::read(&archive).await?.live;
-    if live.is_empty() {
+    let (mut gaps, mut incomplete, mut given_up) = (Vec::new(), Vec::new(), Vec::new());
+    let catalog = Catalog::read(&archive).await?;
+    // The loop reports a base that cannot be read.
+    let history = Box::pin(History::newest(&archive, &catalog)).await;
+    let history = history.unwrap_or_default();
+    if catalog.live.is_empty() {
         call.messages.note("the archive has no finished backup");
     }
-    for number in live {
+    for number in catalog.live {
         let (backup, end) = match Box::pin(read(&archive, number)).await {
             Ok(read) => read,
             Err(refusal) => {
@@ -53,11 +56,15 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         if end.lost_extents > 0 {
             incomplete.push(number);
         }
+        let shared_lsn = history.given_up_after(&backup, end.lsn);
+        if let Some(lsn) = shared_lsn {
+            given_up.push(given_up_records(number, lsn));
+        }
         let item = Item {
             json: json!({
                 "backup": number, "first_lsn": start.lsn, "first_time_us": start.time_us, "last_lsn": end.lsn,
                 "last_time_us": end.time_us, "bytes": backup.base.bytes, "follows_gap": follows_gap,
-                "lost_extents": end.lost_extents,
+                "lost_extents": end.lost_extents, "given_up_after_lsn": shared_lsn,
             }),
             name: number.to_string().into_bytes(),
             cells: vec![
@@ -71,20 +78,23 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         };
         list.push(end.lsn, item)?;
         last_lsn = last_lsn.max(end.lsn);
-        logs.push((backup, end));
     }
     list.end(last_lsn, false)?;
     if !gaps.is_empty() {
         call.messages
             .note(&format!("no backup has the LSNs {}", gaps.join(", ")));
     }
-    note_other_histories(call, &logs);
+    given_up.iter().for_each(|it| call.messages.note(it));
     for number in incomplete {
         call.messages.note(&format!(
             "backup {number} lacks bytes that the cluster had lost; dfsctl backup verify --backup {number} names the files"
         ));
     }
-    if let Some(check) = last_check(&archive).await? {
+    note_last_check(call, &archive).await
+}
+
+async fn note_last_check(call: &Call, archive: &Archive) -> Outcome {
+    if let Some(check) = last_check(archive).await? {
         let found = if check.damage.is_empty() {
             "no damage"
         } else {
@@ -96,20 +106,6 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         ));
     }
     Ok(())
-}
-
-/// Names the backups with records that the log of the newest one does not have.
-fn note_other_histories(call: &Call, all: &[(Backup, End)]) {
-    let Some(((newest, _), earlier)) = all.split_last() else {
-        return;
-    };
-    for (backup, end) in earlier {
-        let shared_lsn = backup.base.lineage.common_until(&newest.base.lineage);
-        if end.lsn > shared_lsn {
-            call.messages
-                .note(&given_up_after(backup.number, shared_lsn));
-        }
-    }
 }
 
 async fn read(archive: &Archive, number: u64) -> Result<(Backup, End), Refusal> {

@@ -21,9 +21,8 @@ fn nothing_is_silently_restored_from_a_history_that_was_given_up() {
     );
     let time_us = east.json("stat /abandoned")["version_time_us"].as_u64();
     let time = dfs_cli::calendar::format(time_us.expect("a time"));
-    east.steps(&format!(
-        "repl rewind east --peer {at_west} --export ./diverged"
-    ));
+    let rewind = format!("repl rewind east --peer {at_west} --export ./diverged -y");
+    let fork = east.json(&rewind)["lsn"].as_u64().expect("an LSN");
     // The log of west is then the longer one, so the next backup follows a gap.
     let in_gap = lsn(&west.steps(&format!("mkdir{many}; rm{many}; touch /in-gap")));
     follows(&east, put(&west, "late"));
@@ -44,12 +43,10 @@ fn nothing_is_silently_restored_from_a_history_that_was_given_up() {
             .stderr
             .contains(given_up)
     );
+    let listed = east.json("backup list ./archive");
+    assert_eq!(listed["items"][0]["given_up_after_lsn"], fork);
+    assert!(listed["items"][1]["given_up_after_lsn"].is_null());
     let replay = |at: &dyn Display| format!("replay ./archive / --at {at} -o name");
-    let said = east.refused(12, replay(&good).split(' '));
-    assert!(
-        said.contains(given_up) && said.contains("add --backup 1"),
-        "{said}"
-    );
     for line in [
         replay(&abandoned) + " --backup 1",
         replay(&time) + " -q",
@@ -69,5 +66,13 @@ fn nothing_is_silently_restored_from_a_history_that_was_given_up() {
     assert!(
         shared.code == 0 && !shared.stderr.contains(given_up),
         "{shared:?}"
+    );
+
+    // The refusal comes before the replay, which would now fail.
+    std::fs::remove_dir_all(east.path("archive/index/00000001")).expect("removed");
+    let said = east.refused(12, replay(&good).split(' '));
+    assert!(
+        said.contains(given_up) && said.contains("add --backup 1"),
+        "{said}"
     );
 }
