@@ -23,6 +23,7 @@ use serde_json::Value;
 
 use super::after_restore::{first_steps, other_owners};
 use super::{Need, Reached, Reading, archived_address, branch_of};
+use crate::catalog::History;
 use crate::losses::{GIVE_UP, IfLost, LostFiles, Top};
 use crate::replaying::Replayed;
 use crate::source::Packs;
@@ -117,6 +118,7 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
             if_lost: args.if_lost(),
         };
         compare_owners(call, &fs, reached).await?;
+        Box::pin(compare_histories(call, &fs, reached)).await;
         tree(call, &restore, reached, &typed.name_of(to.path())).await
     };
     args.reading.with_state(call, Need::Tree, using).await
@@ -134,6 +136,7 @@ async fn branch(call: &Call, args: &Args, name: &str) -> Outcome {
             if_lost: args.if_lost(),
         };
         compare_owners(call, &fs, reached).await?;
+        Box::pin(compare_histories(call, &fs, reached)).await;
         announce(call, reached);
         let written = match call.options.dry_run {
             true => Box::pin(restore.measure()).await?,
@@ -182,6 +185,22 @@ async fn compare_owners(call: &Call, fs: &Fs, reached: &Reached) -> Outcome {
         call.messages.note(&warning);
     }
     Ok(())
+}
+
+/// Warns if the cluster has parted from the archived log before this moment. After a rewind, the archive cannot show this.
+async fn compare_histories(call: &Call, fs: &Fs, reached: &Reached) {
+    if fs.lacks_role(v1::UserRole::Observe) {
+        return;
+    }
+    // The restore does not need the lineage, so it does not fail without it.
+    let history = Box::pin(fs.lineage()).await.map(History::of);
+    let history = history.unwrap_or_default();
+    // An unrelated cluster shares no record.
+    if let Some(lsn @ 1..) = history.given_up_after(&reached.backup, reached.replayed.moment.lsn) {
+        call.messages.warning(&format!(
+            "warning: this moment has records after lsn {lsn} that this cluster does not have, because of a promotion, a rewind or a restore\n  do: for the last common moment, use --at {lsn}"
+        ));
+    }
 }
 
 fn announce(call: &Call, reached: &Reached) {

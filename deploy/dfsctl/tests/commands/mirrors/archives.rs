@@ -1,13 +1,41 @@
 //! Restores from the archive of a source that was rewound.
 use super::{address, follows, pair, put};
 use crate::backups::archived;
-use crate::system::lsn;
+use crate::system::{System, lsn, until};
 use std::fmt::Display;
+
+/// Rewinds east, whose archive then has no sign of that. Returns the last common LSN.
+fn rewind_with_advice(east: &System, west: &System) -> u64 {
+    until("had the pin the first LSN of the archive", || {
+        let pin = east.json_with_any_code("pin get archive/main");
+        pin["first_lsn"].as_u64().filter(|lsn| *lsn > 0)
+    });
+    let peer = address(west);
+    let rewind = format!("repl rewind east --peer {peer} --export ./diverged -y -q");
+    let ended = east.run(rewind.split(' '));
+    assert_eq!(ended.code, 0, "{}", ended.stderr);
+    let mut lines = ended.stderr.lines();
+    let advice = lines.find_map(|it| it.split_once("common one: dfsctl "));
+    let (_, restore) = advice.expect(&ended.stderr);
+    let fork = east.json(&format!("{restore} --dry-run"))["archived_lsn"].as_u64();
+    let fork = fork.expect("an LSN");
+
+    // Only the cluster that a restore writes to knows more.
+    let archive = east.path("archive").display().to_string();
+    let warns = |flags: &str| {
+        let ended = west.run(format!("backup restore {archive} {flags} --dry-run -q").split(' '));
+        assert_eq!(ended.code, 0, "{}", ended.stderr);
+        ended.stderr.contains("that this cluster does not have")
+    };
+    assert!(warns("--path /abandoned") && warns("--branch old"));
+    assert!(!warns(&format!("--path / --to /old --at {fork}")));
+    fork
+}
 
 #[test]
 fn nothing_is_silently_restored_from_a_history_that_was_given_up() {
     let (east, west) = pair();
-    let (at_east, at_west) = (address(&east), address(&west));
+    let at_east = address(&east);
     let both = lsn(&east.steps("backup schedule ./archive; touch /both"));
     archived(&east, both);
     follows(&west, both);
@@ -21,8 +49,7 @@ fn nothing_is_silently_restored_from_a_history_that_was_given_up() {
     );
     let time_us = east.json("stat /abandoned")["version_time_us"].as_u64();
     let time = dfs_cli::calendar::format(time_us.expect("a time"));
-    let rewind = format!("repl rewind east --peer {at_west} --export ./diverged -y");
-    let fork = east.json(&rewind)["lsn"].as_u64().expect("an LSN");
+    let fork = rewind_with_advice(&east, &west);
     // The log of west is then the longer one, so the next backup follows a gap.
     let in_gap = lsn(&west.steps(&format!("mkdir{many}; rm{many}; touch /in-gap")));
     follows(&east, put(&west, "late"));

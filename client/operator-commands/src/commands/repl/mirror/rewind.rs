@@ -50,6 +50,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let fork = Box::pin(last_common_lsn(call, &own.fs, &peer)).await?;
     Box::pin(note_lost_pins(call, &own.fs, &peer)).await?;
     check_new_directory(dir)?;
+    Box::pin(warn_of_archives(call, &own.fs, fork)).await?;
     let records = figures::count(last_lsn.saturating_sub(fork), "record", "records");
     if call.options.dry_run {
         let done = format!("would have exported {records} after lsn {fork}, and ");
@@ -157,6 +158,28 @@ async fn note_lost_pins(call: &Call, own: &Fs, peer: &Peer) -> Outcome {
         let names = names.join(" ");
         call.messages
             .note(&format!("note: a rewind deletes {names}"));
+    }
+    Ok(())
+}
+
+/// Names the archives of the schedules. A mirror does not write to them, so they cannot show what it has given up.
+async fn warn_of_archives(call: &Call, own: &Fs, fork: u64) -> Outcome {
+    let pins = Box::pin(own.pins(NamedPinKind::Archive)).await?.value;
+    let pins = pins.into_iter().filter_map(|report| report.pin);
+    // A promoted cluster has dropped the schedules of its former source.
+    for pin in pins.filter(|it| it.cursor().is_some() && !it.target.is_empty()) {
+        let target = quote::for_shell(pin.target.as_bytes());
+        let advice = match (1..=fork).contains(&pin.first_lsn) {
+            true => format!(
+                "restore no moment after the last common one: dfsctl backup restore {target} --at {fork} --to-dir NEW_DIR"
+            ),
+            false => "it may have no common moment, so rely on an archive of the peer. If that has none, run there: \
+                      dfsctl backup schedule NEW_TARGET"
+                .to_owned(),
+        };
+        call.messages.warning(&format!(
+            "warning: the archive {target} may end with records that a rewind gives up, and a restore from it may not notice that\n  do: {advice}"
+        ));
     }
     Ok(())
 }
