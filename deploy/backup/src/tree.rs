@@ -229,11 +229,11 @@ impl TreeRestore<'_> {
         while let Some(page) = pages.read_next().await? {
             written.add(&page);
             for walked in page {
-                if self.if_lost == IfLost::GiveUp
-                    && uses(&walked, |it| it.extent.is_some())
-                    && !self.exists(&to.join(&walked.path)?).await?
-                {
-                    written.lost.add(&self.from, &walked.path);
+                if self.if_lost == IfLost::GiveUp && uses(&walked, |it| it.extent.is_some()) {
+                    let at = address_below(self.fs, to, &walked.path).await?;
+                    if !self.exists(&at).await? {
+                        written.lost.add(&self.from, &walked.path);
+                    }
                 }
             }
         }
@@ -341,41 +341,62 @@ async fn all<F: Future<Output = Result<(), Refusal>>>(
     Ok(())
 }
 
+/// Returns the address of a path below `top`. The directories above it must exist: if the path is too long for an address,
+/// the address begins at the inode of one of them. A rename or the private directory can make a path that long.
+async fn address_below(fs: &Fs, top: &Address, path: &[u8]) -> Result<Address, Refusal> {
+    if let Ok(at) = top.join(path) {
+        return Ok(at);
+    }
+    let mut at = top.clone();
+    for name in path.split(|byte| *byte == b'/') {
+        at = match at.join(name).ok() {
+            Some(below) => below,
+            None => {
+                let inode = Box::pin(fs.stat(&at, When::Head)).await?.value.inode;
+                Address::below(at.tree(), inode, name)?
+            }
+        };
+    }
+    Ok(at)
+}
+
 impl Writer<'_> {
+    async fn address(&self, path: &[u8]) -> Result<Address, Refusal> {
+        address_below(self.restore.fs, self.top, path).await
+    }
+
     async fn entries(&self, mut pages: Pages) -> Result<Written, Refusal> {
-        let (mut written, mut first_names) = (Written::default(), BTreeMap::<u64, Address>::new());
+        let (mut written, mut first_names) = (Written::default(), BTreeMap::<u64, Vec<u8>>::new());
         while let Some(page) = pages.read_next().await? {
             written.add(&page);
             let mut by_depth = BTreeMap::<usize, Vec<_>>::new();
             let (mut small, mut large, mut links) = (Vec::new(), Vec::new(), Vec::new());
             let mut files = Vec::new();
             for walked in page {
-                let (at, entry) = (
-                    self.top.join(&walked.path)?,
-                    Entry::from_wire(walked.entry)?,
-                );
+                let (path, entry) = (walked.path, Entry::from_wire(walked.entry)?);
                 if entry.is_directory() {
-                    let depth = at.names().count();
+                    let names = path.split(|byte| *byte == b'/');
+                    let depth = names.filter(|name| !name.is_empty()).count();
                     by_depth
                         .entry(depth)
                         .or_default()
-                        .push(Box::pin(self.directory(at, entry)));
+                        .push(Box::pin(self.directory(path, entry)));
                     continue;
                 }
-                files.push((entry.inode, walked.path));
+                files.push((entry.inode, path.clone()));
                 if let Some(first) = first_names.get(&entry.inode) {
-                    links.push(Box::pin(self.link(entry.inode, first.clone(), at)));
+                    links.push(Box::pin(self.link(entry.inode, first.clone(), path)));
                     continue;
                 }
                 if entry.links > 1 {
-                    first_names.insert(entry.inode, at.clone());
+                    first_names.insert(entry.inode, path.clone());
                 }
                 let group = if entry.size > LARGE_BYTES {
                     &mut large
                 } else {
                     &mut small
                 };
-                group.push(self.file(at, entry));
+                group.push(self.file(path, entry));
             }
             for directories in by_depth.into_values() {
                 all(directories, AT_ONCE).await?;
@@ -413,7 +434,8 @@ impl Writer<'_> {
     }
 
     /// Its policies are set at once, because they say how its files are stored.
-    async fn directory(&self, at: Address, mut entry: Entry) -> Result<(), Refusal> {
+    async fn directory(&self, path: Vec<u8>, mut entry: Entry) -> Result<(), Refusal> {
+        let at = self.address(&path).await?;
         if !at.is_root() {
             self.restore.fs.mkdir(&at, Some(0o700), true).await?;
         }
@@ -424,15 +446,18 @@ impl Writer<'_> {
         self.xattrs(&at, xattrs).await
     }
 
-    async fn link(&self, inode: u64, first: Address, at: Address) -> Result<(), Refusal> {
+    async fn link(&self, inode: u64, first: Vec<u8>, path: Vec<u8>) -> Result<(), Refusal> {
+        let at = self.address(&path).await?;
         if !self.is_given_up(inode) && !self.is_written(&at).await? {
+            let first = self.address(&first).await?;
             self.restore.fs.link(&first, &at).await?;
         }
         Ok(())
     }
 
     /// Writes a file, a symlink or a special file.
-    async fn file(&self, at: Address, mut entry: Entry) -> Result<(), Refusal> {
+    async fn file(&self, path: Vec<u8>, mut entry: Entry) -> Result<(), Refusal> {
+        let at = self.address(&path).await?;
         if !Box::pin(self.is_written(&at)).await? {
             let content = entry.content.take().unwrap_or_default();
             if let Err(refusal) = Box::pin(self.create(&at, &entry, content)).await {
@@ -500,10 +525,8 @@ impl Writer<'_> {
     }
 
     async fn finish_directory(&self, walked: Walked) -> Result<(), Refusal> {
-        let (at, entry) = (
-            self.top.join(&walked.path)?,
-            Entry::from_wire(walked.entry)?,
-        );
+        let at = self.address(&walked.path).await?;
+        let entry = Entry::from_wire(walked.entry)?;
         Box::pin(set_attr(self.restore.fs, &at, &entry)).await?;
         acls_and_times(self.restore.fs, &at, &entry).await
     }

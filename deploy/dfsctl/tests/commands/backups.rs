@@ -490,6 +490,29 @@ fn a_restored_path_fits_its_cluster_and_is_as_private_as_before() {
 }
 
 #[test]
+fn paths_that_a_rename_has_made_too_long_are_restored() {
+    let system = System::up();
+    let chain = vec!["n".repeat(250); 9].join("/");
+    let deep = format!("/e/{chain}");
+    system.write("far", "far".repeat(30_000));
+    system.steps(&format!(
+        "mkdir -p /d/{chain} {deep}; put far {deep}/far; ln {deep}/far {deep}/hard; ln -s far {deep}/soft; \
+         chmod 750 {deep}; mv /e /d/{chain}/e; backup create ./archive"
+    ));
+    for (flags, tree, top) in [
+        ("--path /d --to /back", "", "back"),
+        ("--branch b", "b:", "d"),
+    ] {
+        system.steps(&format!(
+            "backup restore ./archive {flags}; mv {tree}/{top}/{chain}/e {tree}/e"
+        ));
+        assert!(ok(&system, &format!("cat {tree}{deep}/soft")) == "far".repeat(30_000));
+        assert_eq!(system.json(&format!("stat {tree}{deep}/hard"))["links"], 2);
+        assert_eq!(system.json(&format!("stat {tree}{deep}"))["mode"], 0o750);
+    }
+}
+
+#[test]
 fn a_schedule_with_omitted_options_ends_no_protection_silently() {
     let system = System::up();
     system.steps("backup schedule ./a; backup schedule ./b --name far --keep 30");
