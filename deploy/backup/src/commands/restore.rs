@@ -354,11 +354,13 @@ async fn found(call: &Call, args: &Args, reached: &Reached) -> Outcome<Restored>
 }
 
 async fn cluster(call: &Call, args: &Args, reached: &Reached) -> Outcome {
-    let (replayed, if_lost) = (reached.replayed.clone(), args.if_lost());
-    let mut lost = call
-        .env
-        .blocking(move || unarchived(&replayed, if_lost))
-        .await?;
+    // With --give-up-lost nothing is refused, and the search after the copy finds these files too.
+    let mut lost = LostFiles::default();
+    if !args.give_up_lost || call.options.dry_run {
+        let (replayed, if_lost) = (reached.replayed.clone(), args.if_lost());
+        let search = move || unarchived(&replayed, if_lost);
+        lost = call.env.blocking(search).await?;
+    }
     announce(call, reached);
     if reached.backup.archive.envelope.key.is_some()
         && args.destination.to_dir.is_some()
