@@ -95,7 +95,7 @@ impl Restore {
         env: &Env,
         connector: Arc<dyn Connector>,
     ) -> BoxFuture<'static, Result<Restored, Refusal>> {
-        self.start(env, connector, None)
+        self.start(env, connector, None, 0)
     }
 
     /// Does the same for a mirror whose journal is closed (FOLD-Y6). It stores only the snapshot, and does not wait for
@@ -106,7 +106,21 @@ impl Restore {
         connector: Arc<dyn Connector>,
         in_place: InPlace,
     ) -> BoxFuture<'static, Result<Restored, Refusal>> {
-        self.start(env, connector, Some(in_place))
+        self.promote_journal(env, connector, in_place, 0)
+    }
+
+    /// Does the same, but only if the journal still ends before `journal_next_lsn`, unless that is 0 (LOG-M3).
+    ///
+    /// # Errors
+    /// CONFLICT: the journal is open, or has another end.
+    pub fn promote_journal(
+        self,
+        env: &Env,
+        connector: Arc<dyn Connector>,
+        in_place: InPlace,
+        journal_next_lsn: u64,
+    ) -> BoxFuture<'static, Result<Restored, Refusal>> {
+        self.start(env, connector, Some(in_place), journal_next_lsn)
     }
 
     fn start(
@@ -114,11 +128,15 @@ impl Restore {
         env: &Env,
         connector: Arc<dyn Connector>,
         in_place: Option<InPlace>,
+        journal_next_lsn: u64,
     ) -> BoxFuture<'static, Result<Restored, Refusal>> {
         // The tasks end also if the future of the restore is dropped.
         let tasks = Tasks::new(env, "restore");
         Box::pin(async move {
-            let restored = self.restore(tasks.env().clone(), connector, in_place).await;
+            let env = tasks.env().clone();
+            let restored = self
+                .restore(env, connector, in_place, journal_next_lsn)
+                .await;
             drop(tasks);
             restored
         })
@@ -129,6 +147,7 @@ impl Restore {
         env: Env,
         connector: Arc<dyn Connector>,
         in_place: Option<InPlace>,
+        journal_next_lsn: u64,
     ) -> Result<Restored, Refusal> {
         let copies = in_place.is_none();
         let units = if copies { Units::All } else { Units::Live };
@@ -158,7 +177,11 @@ impl Restore {
             if copies && earlier == Earlier::Nothing {
                 layout.check_space(&target.units)?;
             }
-            target.change(Change::RestoreBegun(origin.clone())).await?;
+            let begun = Change::RestoreBegun(v1::RestoreOrigin {
+                journal_next_lsn,
+                ..origin.clone()
+            });
+            target.change(begun).await?;
             if copies {
                 Box::pin(copier.store_extents(needed, &mut restored)).await?;
             }
@@ -214,6 +237,7 @@ fn origin_of(state: &State) -> Result<v1::RestoreOrigin, Refusal> {
         log_time_us: stamp.log_time_us,
         cut_seq: stamp.cut_seq,
         requires_certificates: state.security()? == v1::Security::Required,
+        journal_next_lsn: 0,
     })
 }
 

@@ -31,7 +31,10 @@ pub(crate) async fn run(
             access: access.unwrap_or_default(),
         };
         let connector = hub.connector.clone();
-        let promoted = restore.clone().promote(&hub.env, connector, in_place).await;
+        let promoted = restore
+            .clone()
+            .promote_journal(&hub.env, connector, in_place, end_lsn)
+            .await;
         failures += u64::from(promoted.is_err());
         let trouble = match promoted.err() {
             Some(refusal) if refusal.code() == Code::Corrupt => Some(hub.drop_state_after(refusal)),

@@ -78,7 +78,7 @@ mod tests {
             digest: 99,
             log_time_us: 5_000,
             cut_seq: 30,
-            requires_certificates: false,
+            ..v1::RestoreOrigin::default()
         }
     }
 

@@ -25,7 +25,11 @@ impl SequencerRole {
     ) -> Result<v1::HistoryAnswer, Refusal> {
         let mut kind = kind_of(change)?;
         self.leading("history", |seen| match &mut kind {
-            Kind::RestoreBegun(origin) => super::restoring::admit(seen, caller, origin),
+            Kind::RestoreBegun(origin) => {
+                let next_lsn = std::mem::take(&mut origin.journal_next_lsn);
+                super::restoring::check_journal(seen, next_lsn)?;
+                super::restoring::admit(seen, caller, origin)
+            }
             Kind::RestoreFinished(finished) => {
                 finished.log_time_us = self.board.clock_us(seen);
                 super::restoring::admit_end(seen, caller, finished)

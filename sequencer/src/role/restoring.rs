@@ -12,6 +12,23 @@ const PARTS_MAX: usize = 1_024;
 /// No log reaches this LSN, cut or time, so that they can always be raised.
 const NUMBER_MAX: u64 = 1 << 62;
 
+/// LOG-M3: refuses the state of a journal that was opened again since. `next_lsn` is the end that was folded, or 0.
+///
+/// An open journal is refused also with this end, because a cut and the closing may be on their way through Raft.
+pub(super) fn check_journal(seen: &Seen, next_lsn: u64) -> Result<(), Refusal> {
+    let order = &seen.order;
+    let has_changed = |mirror: &v1::Mirror| !mirror.is_closed || order.next_lsn != next_lsn;
+    if next_lsn == 0 || !order.mirror.as_ref().is_some_and(has_changed) {
+        return Ok(());
+    }
+    let why = "the mirror has followed its source again in the meantime";
+    Err(Refusal::new(
+        Code::Conflict,
+        "cannot promote this state",
+        why,
+    ))
+}
+
 /// Refuses a state that this cluster could not serve.
 pub(super) fn admit(
     seen: &Seen,
@@ -20,6 +37,7 @@ pub(super) fn admit(
 ) -> Result<(), Refusal> {
     let order = &seen.order;
     let is_valid = origin.cluster_id.len() == NONCE_BYTES
+        && origin.journal_next_lsn == 0
         && (1..NUMBER_MAX).contains(&origin.lsn)
         && origin.cut_seq.max(origin.log_time_us) < NUMBER_MAX;
     if !is_valid {

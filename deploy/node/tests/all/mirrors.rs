@@ -323,6 +323,40 @@ async fn an_extent_that_moves_is_not_taken_from_another_group() {
     assert_eq!(moved.await.crc32c, pair.extent.crc32c);
 }
 
+/// LOG-M3
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_the_last_state_of_a_closed_journal_is_promoted() {
+    let pair = Pair::start(1).await;
+    let (role, connector) = (pair.role(), pair.west.connector());
+    pair.follows(&role).await;
+    let earlier_end = history(&*connector).await.next_lsn;
+    pair.follows(&role).await;
+    role.stop().await;
+
+    let origin = v1::RestoreOrigin {
+        cluster_id: pair.east.roles().cluster_id.clone(),
+        lsn: 1 << 20,
+        ..v1::RestoreOrigin::default()
+    };
+    let begin = async |journal_next_lsn: u64| {
+        let change = Some(Change::RestoreBegun(v1::RestoreOrigin {
+            journal_next_lsn,
+            ..origin.clone()
+        }));
+        let sequencer = connector.sequencer().await.unwrap();
+        let answer = sequencer
+            .change_history(Caller::own(), v1::HistoryChange { change })
+            .await;
+        answer.map(|it| it.restoring).map_err(|it| it.code())
+    };
+    let open_end = history(&*connector).await.next_lsn;
+    assert_eq!(begin(open_end).await, Err(Code::Conflict));
+    pair.edit(|it| it.is_closed = true).await;
+    assert_eq!(begin(earlier_end).await, Err(Code::Conflict));
+    let end = history(&*connector).await.next_lsn;
+    assert_eq!(begin(end).await, Ok(Some(origin.clone())));
+}
+
 #[derive(Clone, Copy)]
 enum Damage {
     /// The name of the file is gone. Only the sum of the rows shows that.
