@@ -63,6 +63,7 @@ impl Mirrored {
 #[derive(Clone, Copy)]
 pub(crate) enum Job {
     Replica,
+    Promotion,
     Source,
     Copier,
 }
@@ -105,7 +106,7 @@ pub(crate) struct Hub {
     mirror: Mutex<v1::Mirror>,
     /// The LSNs at which the newest frames end, with the digests there.
     digests: Mutex<VecDeque<(u64, u64)>>,
-    troubles: Mutex<[String; 3]>,
+    troubles: Mutex<[String; 4]>,
 }
 
 impl Hub {
@@ -161,16 +162,17 @@ impl Hub {
         election::copier(&self.members()) == Some(self.owner.node_id)
     }
 
-    /// MIRROR-M8: leaves the copying to another materializer, unless the work was only overtaken.
+    /// MIRROR-M8: leaves the copying or the promotion to another materializer, unless the work was only overtaken.
     pub(crate) fn step_down(&self, refusal: &Refusal) {
         if refusal.code() != Code::Conflict {
             self.has_stepped_down.store(true, Ordering::Relaxed);
         }
     }
 
-    /// A repair needs no fold of the journal.
+    /// A repair needs no fold of the journal, but a promotion does.
     pub(crate) fn can_copy(&self) -> bool {
-        !self.fails(Job::Replica) || self.mirror.lock().wants_repair
+        let mirror = self.mirror();
+        !self.fails(Job::Replica) || (mirror.wants_repair && !mirror.is_closed)
     }
 
     pub(crate) fn return_if_needed(&self) {

@@ -30,8 +30,9 @@
 //!   A source that runs from a copy of its disks is recognized only while it keeps the last LSN of the mirror. Before the
 //!   first base, it is recognized only by its lineage and its length.
 //! - M7 A mirror takes no state that requires credentials, unless it requires them too.
-//! - M8 The live materializer with the lowest id copies. One whose fold or seed has failed steps down, and a ready one
-//!   takes over. Until it restarts, it becomes ready again only when no other one is, so a long seed is not interrupted.
+//! - M8 The live materializer with the lowest id copies and promotes. One whose fold, seed or promotion has failed steps
+//!   down, and a ready one takes over. Until it restarts, it becomes ready again only when no other one is, so a long seed
+//!   is not interrupted.
 //! - M9 The cluster may have written other extents with the ids of the source, before it became a mirror. So a first seed and a
 //!   repair check the copies that they find, and a copy without a record's checksum is read only from its own group.
 //!   After a seed, a copier deletes the copies that the state does not know, and only then claims the epoch in the journal.

@@ -14,6 +14,9 @@ const CHECK_AT_FAILURE: u64 = 2;
 
 /// `replay` has folded the whole journal, which ends before `end_lsn`. So every materializer would promote the same
 /// state. The role ends when this has succeeded.
+///
+/// MIRROR-M8: after damage or two failures, another materializer tries. This one keeps its state, because the cause may be common to
+/// all, and they then take turns without loading the state again.
 pub(crate) async fn run(
     hub: &Hub,
     replay: Replay,
@@ -24,26 +27,35 @@ pub(crate) async fn run(
     let preparing = move || restore_of(replay, lineage, end_lsn);
     let restore = hub.env.blocking(preparing).await?;
     let mut failures = 0;
-    while hub.mirror().is_closed && hub.is_copier() {
-        let access = hub.gate.as_ref().map(|gate| gate.access().table().clone());
-        let in_place = InPlace {
-            groups: mirrored.placement.groups.clone(),
-            access: access.unwrap_or_default(),
-        };
-        let connector = hub.connector.clone();
-        let promoted = restore
-            .clone()
-            .promote_journal(&hub.env, connector, in_place, end_lsn)
-            .await;
-        failures += u64::from(promoted.is_err());
-        let trouble = match promoted.err() {
-            Some(refusal) if refusal.code() == Code::Corrupt => Some(hub.drop_state_after(refusal)),
-            Some(refusal) if failures == CHECK_AT_FAILURE => {
-                Some(check(hub, restore.state.clone()).await.unwrap_or(refusal))
+    while hub.mirror().is_closed {
+        if hub.is_copier() {
+            let access = hub.gate.as_ref().map(|gate| gate.access().table().clone());
+            let in_place = InPlace {
+                groups: mirrored.placement.groups.clone(),
+                access: access.unwrap_or_default(),
+            };
+            let connector = hub.connector.clone();
+            let promoted = restore
+                .clone()
+                .promote_journal(&hub.env, connector, in_place, end_lsn)
+                .await;
+            failures += u64::from(promoted.is_err());
+            let trouble = match promoted.err() {
+                Some(refusal) if refusal.code() == Code::Corrupt => {
+                    Some(hub.drop_state_after(refusal))
+                }
+                Some(refusal) if failures == CHECK_AT_FAILURE => {
+                    Some(check(hub, restore.state.clone()).await.unwrap_or(refusal))
+                }
+                trouble => trouble,
+            };
+            hub.note(Job::Promotion, trouble.as_ref());
+            if let Some(refusal) = &trouble
+                && (failures >= CHECK_AT_FAILURE || refusal.code() == Code::Corrupt)
+            {
+                hub.step_down(refusal);
             }
-            trouble => trouble,
-        };
-        hub.note(Job::Replica, trouble.as_ref());
+        }
         hub.env.sleep(RETRY_EVERY).await;
         // A person may have opened the mirror and closed it again.
         let history = hub.log.history().await?;

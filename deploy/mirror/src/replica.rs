@@ -80,6 +80,7 @@ async fn follow(hub: &Arc<Hub>, base: v1::MirrorBase) -> Result<(), Refusal> {
         if !is_served && reader.has_reached(known_end) {
             is_served = true;
             hub.note(Job::Replica, None);
+            hub.note(Job::Promotion, None);
             hub.mirrored.send_replace(Some(folding.mirrored.clone()));
         }
         if is_served {

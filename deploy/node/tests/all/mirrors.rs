@@ -130,7 +130,7 @@ impl Pair {
         self.role_with(self.west.connector(), None)
     }
 
-    /// The role sees itself as the only member, and `further` as one more unit.
+    /// The role sees itself as the copier beside a ready materializer, and `further` as one more unit.
     fn role_with(
         &self,
         connector: Arc<dyn Connector>,
@@ -138,11 +138,13 @@ impl Pair {
     ) -> Arc<MirrorRole> {
         let owner = self.west.roles().owner;
         let mut members = v1::Members::clone(&self.west.roles().members());
-        members.members = vec![v1::Member {
-            node_id: owner.node_id,
+        let ready = |node_id| v1::Member {
+            node_id,
             roles: vec![RoleName::Materializer.as_str().into()],
+            ready_for: vec![0],
             ..v1::Member::default()
-        }];
+        };
+        members.members = vec![ready(owner.node_id), ready(owner.node_id + 1)];
         members.units.extend(further);
         let config = MirrorConfig {
             owner,
@@ -354,6 +356,18 @@ async fn only_the_last_state_of_a_closed_journal_is_promoted() {
     pair.edit(|it| it.is_closed = true).await;
     assert_eq!(begin(earlier_end).await, Err(Code::Conflict));
     let end = history(&*connector).await.next_lsn;
+
+    // MIRROR-M8: a repair that was left undone does not keep a materializer without a state in charge.
+    pair.edit(|it| it.wants_repair = true).await;
+    let work = pair.dir.path().join("work");
+    until(&pair.env, "the former store was gone", async || {
+        let _ = std::fs::remove_dir_all(&work); // it may have written files while it closed
+        std::fs::write(&work, "no directory").ok()
+    })
+    .await;
+    let role = pair.role();
+    let has_left = async || role.has_stepped_down().then_some(());
+    until(&pair.env, "it stepped down", has_left).await;
     assert_eq!(begin(end).await, Ok(Some(origin.clone())));
 }
 
@@ -426,6 +440,8 @@ async fn a_promotion_computes_a_damaged_state_again() {
         pair.edit(|it| it.is_closed = true).await;
         let is_promoted = async || pair.settings().await.is_none().then_some(());
         until(&pair.env, "it was promoted", is_promoted).await;
+        // MIRROR-M8: it has stayed the copier only because its members never change.
+        assert!(role.has_stepped_down());
         role.stop().await;
         pair.west.stop().await;
 
