@@ -1,6 +1,6 @@
 //! Tests what `status` says when no primary answers: it was replaced, it is out of reach, or a spare could take over.
 use super::super::problems::problems;
-use super::super::problems::removal::irreplaceable;
+use super::super::problems::removal::{Irreplaceable, irreplaceable};
 use super::super::{Seen, to_text};
 use super::slices::history_with_snapshot;
 use super::{closed_stripe, seen, whats};
@@ -124,8 +124,12 @@ fn a_successor_that_waits_for_the_log_does_not_replace_the_last_tree() {
 
 #[test]
 fn a_successor_that_cannot_load_the_snapshot_does_not_replace_the_last_tree() {
-    // Only unit 7 is in the cluster.
-    for (trim_lsn, unit, is_needed) in [(5, 7, false), (5, 8, true), (1, 8, false)] {
+    // Only unit 7 is in the cluster. Without a primary, it may lack extents of the snapshot.
+    for (trim_lsn, unit, flag) in [
+        (5, 7, Some(" --give-up shard:0")),
+        (5, 8, None),
+        (1, 8, Some("")),
+    ] {
         let mut seen = with_writable_log();
         seen.status.sequencer.history = Some(history_with_snapshot(trim_lsn, unit));
         let mut other = seen.status.materializers[0].clone();
@@ -136,9 +140,14 @@ fn a_successor_that_cannot_load_the_snapshot_does_not_replace_the_last_tree() {
         let (member, answer) = &mut seen.status.materializers[0];
         member.gone = true;
         *answer = Err(Refusal::new(Code::Unavailable, "node 0", "it is down"));
-        assert_eq!(irreplaceable(&seen, 0).is_some(), is_needed);
+        let risk = irreplaceable(&seen, 0);
+        assert_eq!(risk.is_some(), trim_lsn > 1);
+        let is_known = matches!(risk, Some(Irreplaceable::Known(_)));
+        assert_eq!(is_known, flag.is_none());
         let text = to_text(&seen, false);
-        let is_offered = text.contains("node remove materializer/0");
-        assert_eq!(is_offered, !is_needed, "{text}");
+        let mut offers = text
+            .lines()
+            .filter_map(|it| it.split_once("node remove materializer/0"));
+        assert_eq!(offers.next().map(|(_, rest)| rest), flag, "{text}");
     }
 }

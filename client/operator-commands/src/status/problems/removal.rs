@@ -16,9 +16,19 @@ pub(crate) enum Irreplaceable {
 
 /// Describes the state that may be lost if a materializer is removed.
 pub(crate) fn irreplaceable(seen: &Seen, node_id: u64) -> Option<Irreplaceable> {
-    let known = last_tree(seen, node_id).or_else(|| slices::irreplaceable(seen, node_id));
-    let unchecked = || slices::unchecked(seen, node_id).map(Irreplaceable::Unchecked);
-    known.map(Irreplaceable::Known).or_else(unchecked)
+    let is_last = may_have_last_tree(seen, node_id);
+    let tree = |obstacle: &str| {
+        is_last.then(|| format!("it may have the last copy of the tree, and {obstacle}"))
+    };
+    // A gap before the snapshot counts too, because no primary can check that snapshot.
+    let obstacle = log::gap(seen).or_else(|| log::obstacle(seen));
+    let known = obstacle.and_then(|it| tree(&it));
+    if let Some(why) = known.or_else(|| slices::irreplaceable(seen, node_id)) {
+        return Some(Irreplaceable::Known(why));
+    }
+    let doubt = log::unchecked_snapshot(seen)?;
+    let unchecked = tree(doubt).or_else(|| slices::last_copies(seen, node_id, doubt));
+    unchecked.map(Irreplaceable::Unchecked)
 }
 
 /// Returns the name of that state for `--give-up`. The sequencer has the same name for the last state, so one flag passes
@@ -36,10 +46,9 @@ pub(super) fn command(seen: &Seen, node_id: u64) -> String {
     }
 }
 
-/// Says why a materializer that is away may have the last tree: no other one has caught up, and the log has a gap or
-/// the snapshot cannot be read. A gap before the snapshot counts too, because no primary can check that snapshot.
-/// The sequencer protects the last running replica itself. A mirror keeps no state in its materializers.
-fn last_tree(seen: &Seen, node_id: u64) -> Option<String> {
+/// Returns whether a materializer is away, and no other one has caught up. The sequencer protects the last running
+/// replica itself. A mirror keeps no state in its materializers.
+fn may_have_last_tree(seen: &Seen, node_id: u64) -> bool {
     let all = || seen.status.materializers.iter();
     let has_tree = |it: &v1::MaterializerStatusAnswer| {
         let serves = it.halted.is_empty() && it.shard_role() != Some(ShardRole::CatchingUp);
@@ -47,11 +56,5 @@ fn last_tree(seen: &Seen, node_id: u64) -> Option<String> {
     };
     let is_away = all().any(|(member, reply)| member.node_id == node_id && reply.is_err());
     let is_last = is_away && !all().any(|(_, reply)| reply.as_ref().is_ok_and(has_tree));
-    if !is_last || seen.members().is_mirror {
-        return None;
-    }
-    let obstacle = log::gap(seen).or_else(|| log::obstacle(seen))?;
-    Some(format!(
-        "it may have the last copy of the tree, and {obstacle}"
-    ))
+    is_last && !seen.members().is_mirror
 }

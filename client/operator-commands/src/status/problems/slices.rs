@@ -53,12 +53,8 @@ pub(crate) fn irreplaceable(seen: &Seen, node_id: u64) -> Option<String> {
     last_copies(seen, node_id, &log::obstacle(seen)?)
 }
 
-/// Does the same if it is not known whether they can be computed again.
-pub(super) fn unchecked(seen: &Seen, node_id: u64) -> Option<String> {
-    last_copies(seen, node_id, log::unchecked_snapshot(seen)?)
-}
-
-fn last_copies(seen: &Seen, node_id: u64, obstacle: &str) -> Option<String> {
+/// Describes the slices and buckets that only this materializer may have, and then the obstacle to computing them again.
+pub(super) fn last_copies(seen: &Seen, node_id: u64, obstacle: &str) -> Option<String> {
     let last = Slices::all(seen).filter_map(|slices| {
         let count = slices.last_copies(node_id);
         (count > 0).then(|| slices.of.counted(count))
