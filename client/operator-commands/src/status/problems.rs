@@ -119,10 +119,6 @@ pub(crate) fn except_lost_keys(seen: &Seen) -> Vec<Problem> {
     found
 }
 
-fn again(address: &str, otherwise: &str) -> String {
-    format!("start its process at {address} again; if it never comes back: {otherwise}")
-}
-
 /// Advises to start the unit again. Its data exists as long as its disk does, even if the disk is too full to start.
 fn unit_again(seen: &Seen, unit: &v1::UnitRef) -> String {
     let (address, id) = (&unit.address, unit.unit_id);
@@ -523,8 +519,8 @@ fn is_primary_out_of_reach(materializers: &Materializers) -> bool {
 /// A replica does not take over from an owner that may come back; removing the owner says that it will not.
 fn successor(seen: &Seen) -> String {
     let all = || seen.status.materializers.iter();
-    let removal = |(member, _): &(v1::Member, _)| removal::command(seen, member.node_id);
     let risk = |member: &v1::Member| irreplaceable(seen, member.node_id);
+    let removal = |(it, _): &(v1::Member, _)| removal::command(it.node_id, risk(it).as_ref());
     let replaced = Vec::from_iter(all().filter(|(_, answer)| is_replaced(answer)).map(removal));
     let away = Vec::from_iter(all().filter(|(member, _)| member.gone).map(removal));
     if all()
@@ -561,13 +557,15 @@ fn unwell(
     let id = member.node_id;
     let replace = replace(seen, id);
     let (what, act) = match reply {
-        Err(refusal) if is_replaced(reply) => (
-            format!(
-                "materializer of node {id} was replaced: {}",
-                refusal.get().why
-            ),
-            replaced_advice(seen, id),
-        ),
+        Err(refusal) if is_replaced(reply) => {
+            let why = &refusal.get().why;
+            let start = "start it with its old directory, if that still exists";
+            let act = removal::advice(seen, id, start, "remove it from the cluster");
+            (
+                format!("materializer of node {id} was replaced: {why}"),
+                act,
+            )
+        }
         Err(_) if disks::failing("", "", reply).is_some() => {
             let name = format!("the materializer of node {id}");
             return disks::failing(&name, &member.address, reply);
@@ -576,10 +574,12 @@ fn unwell(
             let what = format!("the materializer of node {id} is opening its data");
             return Some(Problem::of(what).stops(is_silent(&seen.status.materializers)));
         }
-        Err(refusal) => (
-            format!("materializer of node {id}: {refusal}"),
-            silent_advice(seen, member),
-        ),
+        Err(refusal) => {
+            let start = format!("start its process at {} again", member.address);
+            let without_risk = format!("{start}; if it never comes back");
+            let act = removal::advice(seen, id, &start, &without_risk);
+            (format!("materializer of node {id}: {refusal}"), act)
+        }
         Ok(reply) if reply.awaits_log => (
             format!("materializer of node {id} waits for the {}", reply.halted),
             format!(
@@ -602,32 +602,6 @@ fn unwell(
         Ok(_) => return None,
     };
     Some(Problem::of(what).act(act))
-}
-
-/// Advises what to do about a materializer whose address another process has.
-fn replaced_advice(seen: &Seen, id: u64) -> String {
-    let start = "start it with its old directory, if that still exists";
-    let removal = removal::command(seen, id);
-    match irreplaceable(seen, id) {
-        Some(Irreplaceable::Known(why)) => format!("{start}: {why}"),
-        Some(Irreplaceable::Unchecked(why)) => {
-            format!("{start}: {why}; only if the directory is lost: {removal}")
-        }
-        None => format!("remove it from the cluster: {removal}"),
-    }
-}
-
-/// Advises what to do about a materializer that does not answer.
-fn silent_advice(seen: &Seen, member: &v1::Member) -> String {
-    let start = format!("start its process at {} again", member.address);
-    let removal = removal::command(seen, member.node_id);
-    match irreplaceable(seen, member.node_id) {
-        Some(Irreplaceable::Known(why)) => format!("{start}, and do not remove it: {why}"),
-        Some(Irreplaceable::Unchecked(why)) => {
-            format!("{start}: {why}; only if its directory is lost: {removal}")
-        }
-        None => again(&member.address, &removal),
-    }
 }
 
 /// Advises how to replace a materializer. Its directory may hold the only remaining state, so it is kept until

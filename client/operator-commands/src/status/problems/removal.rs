@@ -38,11 +38,25 @@ pub(crate) fn state_name() -> String {
 }
 
 /// Returns the command that removes a materializer whose directory is lost.
-pub(super) fn command(seen: &Seen, node_id: u64) -> String {
+pub(super) fn command(node_id: u64, risk: Option<&Irreplaceable>) -> String {
     let command = format!("dfsctl node remove materializer/{node_id}");
-    match irreplaceable(seen, node_id) {
+    match risk {
         Some(_) => format!("{command} --give-up {}", state_name()),
         None => command,
+    }
+}
+
+/// Advises what to do about a materializer that is away. `start` says how to bring it back. `without_risk` introduces
+/// a removal that loses nothing.
+pub(super) fn advice(seen: &Seen, node_id: u64, start: &str, without_risk: &str) -> String {
+    let risk = irreplaceable(seen, node_id);
+    let removal = command(node_id, risk.as_ref());
+    match risk {
+        Some(Irreplaceable::Known(why)) => format!("{start}, and do not remove it: {why}"),
+        Some(Irreplaceable::Unchecked(why)) => {
+            format!("{start}: {why}; only if its directory is lost: {removal}")
+        }
+        None => format!("{without_risk}: {removal}"),
     }
 }
 
