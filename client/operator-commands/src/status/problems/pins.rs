@@ -1,7 +1,7 @@
 //! Finds pins that lag, are near their budgets, or have exceeded them. Also finds streams that fail, and snapshots and
 //! branches that fill the disks (FOLD-K5).
 use super::Problem;
-use crate::status::{Seen, history, streams};
+use crate::status::{Seen, backups, history, streams};
 use dfs_cli::{figures, pins, quote};
 use dfs_fs::Stream;
 use dfs_wire::v1::{self, PinPolicy, PinState};
@@ -24,9 +24,10 @@ pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
     };
     let streams = streams::reports(&seen.status).filter(|it| !is_dropped(it));
     let failing = streams.filter_map(failing);
+    let archives = backups::reports(&seen.status);
     reports
         .iter()
-        .filter_map(problem)
+        .filter_map(|it| problem(it, archives))
         .chain(filling)
         .chain(failing)
         .collect()
@@ -60,7 +61,7 @@ fn filling(shares: &[v1::PinCost]) -> Option<Problem> {
     Some(Problem::of(what).act(act))
 }
 
-fn problem(report: &v1::PinReport) -> Option<Problem> {
+fn problem(report: &v1::PinReport, archives: &[v1::ArchiveReport]) -> Option<Problem> {
     let pin = report.pin.as_ref()?;
     let id = pin.id();
     let (used, budget) = (
@@ -90,6 +91,12 @@ fn problem(report: &v1::PinReport) -> Option<Problem> {
             pin.state_word(),
             pins::loss(pin)?
         );
+        // An archiver makes its pin active again, unless it reports that it cannot write to the archive.
+        let fails = |it: &v1::ArchiveReport| it.name == pin.name && !it.trouble.is_empty();
+        if is_dropped_schedule(pin) && !archives.iter().any(fails) {
+            let what = format!("{what}; the primary tries to continue its schedule");
+            return Some(Problem::of(what));
+        }
         return Some(Problem::of(what).act(begin_again(pin)));
     }
     if report.is_near_budget() {
@@ -120,13 +127,17 @@ fn unfollowed(pin: &v1::NamedPin) -> Problem {
     ))
 }
 
+/// Only the pin of a scheduled backup has a target.
+fn is_dropped_schedule(pin: &v1::NamedPin) -> bool {
+    pin.state() == PinState::Dropped && !pin.target.is_empty()
+}
+
 /// Returns the advice for a pin that has lost changes.
 fn begin_again(pin: &v1::NamedPin) -> String {
     let (name, again) = (
         &pin.name,
         "let its program begin again from the present tree",
     );
-    let is_dropped_schedule = pin.state() == PinState::Dropped && !pin.target.is_empty();
     let first = match pin.kind() {
         v1::NamedPinKind::Stream => {
             let advice = Stream::advice_at_end(name);
@@ -134,7 +145,7 @@ fn begin_again(pin: &v1::NamedPin) -> String {
                 "the stream can never continue; dfsctl repl get {name} shows its directories. {advice}"
             );
         }
-        v1::NamedPinKind::Archive if is_dropped_schedule => {
+        v1::NamedPinKind::Archive if is_dropped_schedule(pin) => {
             format!(
                 "schedule backups to a new archive: dfsctl backup schedule NEW_TARGET --name {name}"
             )
@@ -169,17 +180,33 @@ mod tests {
     }
 
     #[test]
-    fn a_dropped_schedule_needs_a_new_target() {
+    fn a_dropped_schedule_needs_a_new_target_only_if_it_fails() {
         let pin = v1::NamedPin {
             kind: v1::NamedPinKind::Archive as i32,
             name: "main".into(),
             state: PinState::Dropped as i32,
             target: "/old".into(),
+            loss: Some(v1::PinLoss {
+                from_lsn: 8,
+                ..v1::PinLoss::default()
+            }),
             ..v1::NamedPin::default()
         };
         let end = "dfsctl backup schedule NEW_TARGET --name main; \
                    if it is no longer needed: dfsctl pin delete archive/main";
-        assert!(begin_again(&pin).ends_with(end));
+        let report = v1::PinReport {
+            pin: Some(pin),
+            ..v1::PinReport::default()
+        };
+        let archive = |name: &str, trouble: &str| v1::ArchiveReport {
+            name: name.into(),
+            trouble: trouble.into(),
+            ..v1::ArchiveReport::default()
+        };
+        let advice = |archives: &[v1::ArchiveReport]| problem(&report, archives).unwrap().act;
+        assert!(advice(&[archive("main", "it is foreign")]).ends_with(end));
+        assert_eq!(advice(&[]), "");
+        assert_eq!(advice(&[archive("main", ""), archive("other", "full")]), "");
     }
 
     #[test]
@@ -196,7 +223,7 @@ mod tests {
             };
             change(&mut pin, &mut report);
             report.pin = Some(pin);
-            problem(&report)
+            problem(&report, &[])
         };
         assert_eq!(judged(|_, report| report.file_bytes = 7 << 20), None);
         let near = judged(|_, report| report.file_bytes = 9 << 20).unwrap();
