@@ -19,12 +19,12 @@ impl SequencerRole {
         let node_id = asked.node_id;
         let what = format!("node {node_id}");
         let known = self.known();
-        self.leading(&what, |seen| match is_seated(seen, &known, node_id) {
-            true => {
-                let advice = "Remove the sequencer first: dfsctl node remove sequencer/N";
-                Err(Refusal::new(Code::State, what.clone(), SEATED).advice(advice))
+        self.leading(&what, |seen| match seat_of(seen, &known, node_id) {
+            Some(voter) => {
+                let refusal = Refusal::new(Code::State, what.clone(), SEATED);
+                Err(refusal.advice(seat_advice(voter)))
             }
-            false => Ok(()),
+            None => Ok(()),
         })?;
         let mark = self.leading(&what, |seen| {
             Ok(self.mark(seen, LeavingMember::Node(node_id)))
@@ -66,12 +66,19 @@ impl SequencerRole {
 
 const SEATED: &str = "its sequencer is still in the group";
 
-/// Returns whether the sequencer of this process is in the group.
-fn is_seated(seen: &Seen, known: &Known, node_id: u64) -> bool {
+fn seat_advice(voter: u64) -> String {
+    format!(
+        "Remove the sequencer first: dfsctl node remove sequencer/{voter}; then repeat this command, which removes the \
+         whole process"
+    )
+}
+
+/// Returns the number of a sequencer of this process that is in the group.
+fn seat_of(seen: &Seen, known: &Known, node_id: u64) -> Option<u64> {
     let all = seen.members();
-    let own = all.members.iter().find(|it| it.node_id == node_id);
+    let own = all.members.iter().find(|it| it.node_id == node_id)?;
     let mut group = known.attendance();
-    own.is_some_and(|own| group.any(|(_, address, live)| runs_in(own, &all, address, live)))
+    group.find_map(|(voter, address, live)| runs_in(own, &all, address, live).then_some(voter))
 }
 
 /// Returns whether the sequencer at this address belongs to the process. If another process has taken the address, a
@@ -98,14 +105,14 @@ impl SequencerRole {
                 told: left.why,
                 ..v1::Loss::default()
             });
-            let refused = || v1::Loss {
-                told: match is_seated(seen, &known, node_id) {
-                    true => SEATED.to_owned(),
-                    false => String::new(),
-                },
-                ..v1::Loss::default()
+            let refused = || {
+                seat_of(seen, &known, node_id).map(|voter| v1::Loss {
+                    told: SEATED.to_owned(),
+                    advice: seat_advice(voter),
+                    ..v1::Loss::default()
+                })
             };
-            Ok(told.unwrap_or_else(refused))
+            Ok(told.or_else(refused).unwrap_or_default())
         })
     }
 }

@@ -49,9 +49,14 @@ pub(crate) fn first(system: &System) -> String {
 
 /// Starts a sequencer that joins, in a separate process.
 pub(crate) fn serve(system: &System, name: &str, known: &str) -> (Serving, String) {
+    serve_roles(system, name, known, "\"sequencer\"")
+}
+
+/// Does the same for a process with these roles.
+fn serve_roles(system: &System, name: &str, known: &str, roles: &str) -> (Serving, String) {
     let (dir, address) = (system.path(name), free_address());
     let text = format!(
-        "dir = {dir:?}\nlisten = {address:?}\nroles = [\"sequencer\"]\njoin = true\nsequencers = [{known:?}]\n"
+        "dir = {dir:?}\nlisten = {address:?}\nroles = [{roles}]\njoin = true\nsequencers = [{known:?}]\n"
     );
     let config = system.write(&format!("{name}.toml"), text);
     let mut command = system.command(["serve", "--config"]);
@@ -196,6 +201,27 @@ fn a_process_with_a_unit_is_removed_by_the_advice() {
     host.stop(&["a"]);
     host.serve("a", "\"unit\", \"materializer\"");
     host.system.ok(wait);
+}
+
+#[test]
+fn a_process_with_a_sequencer_is_removed_by_the_advice() {
+    let system = System::up();
+    let roles = "\"sequencer\", \"materializer\"";
+    let (_both, address) = serve_roles(&system, "both", &first(&system), roles);
+    system.ok(["node", "add", &address]);
+    let advice = "dfsctl node remove sequencer/2; then repeat this command";
+    until("named the sequencer", || {
+        let said = system.run(["node", "remove", "materializer/2", "--dry-run"]);
+        said.stderr.contains(advice).then_some(())
+    });
+    let remove = ["node", "remove", "materializer/2"];
+    let said = system.refused(11, remove);
+    assert!(said.contains(advice), "{said}");
+    // Only one sequencer is left afterwards.
+    let said = system.ok(["node", "remove", "sequencer/2", "--force"]);
+    assert!(said.contains("keep its process running"), "{said}");
+    let said = system.ok(remove);
+    assert!(said.contains("its process can be stopped"), "{said}");
 }
 
 #[test]

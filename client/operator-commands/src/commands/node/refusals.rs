@@ -71,7 +71,11 @@ pub(super) fn of_node(node: u64, loss: &v1::Loss) -> Outcome {
         return Ok(());
     }
     let refusal = Refusal::new(Code::State, format!("node {node}"), &loss.told);
-    let advice = "Remove the sequencer first: dfsctl node remove sequencer/N";
+    let advice = match loss.advice.as_str() {
+        // A sequencer of an older build gives no advice.
+        "" => "Remove the sequencer first; dfsctl node list shows its name",
+        advice => advice,
+    };
     Err(refusal.advice(advice).into())
 }
 

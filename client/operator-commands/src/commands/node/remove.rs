@@ -369,12 +369,14 @@ fn typed(call: &Call, name: &str, loss: &v1::Loss) -> Outcome<String> {
     Ok(loss.name.clone())
 }
 
-/// Returns whether another role runs in the same process, which would be stopped with it.
+/// Returns whether a member that stays runs in the same process, and would be stopped with it.
 fn shares_its_process(status: &v1::GroupStatus, row: &Row) -> bool {
+    let removes_process = matches!(row.name, Named::Materializer(_) | Named::Node(_));
     let mut others = rows(status).into_iter();
     others.any(|it| {
         let is_other = it.address == row.address && it.name != row.name;
-        is_other && it.live != Some(false)
+        let is_removed_too = removes_process && it.node_id == row.node_id;
+        is_other && !is_removed_too && it.live != Some(false)
     })
 }
 
