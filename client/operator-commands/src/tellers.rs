@@ -33,16 +33,19 @@ pub(crate) async fn ask_all(
     let listed = patiently(env, "the sequencer", listed).await?;
     let members = listed.members.unwrap_or_default();
     let answers = ask_each(env, connector, &members, &listed.voter_addresses).await;
-    check_admitted(&answers)?;
+    check_admitted(answers.iter().map(|it| &it.answer))?;
     Ok(answers)
 }
 
-/// Returns the refusal if the user may not read figures, so that healthy processes are not reported as silent.
-pub(crate) fn check_admitted(answers: &[ProcessAnswer]) -> Result<(), Refusal> {
-    let mut refusals = answers.iter().filter_map(|it| it.answer.as_ref().err());
+/// Returns the refusal if the user may not ask the processes, so that healthy ones are not reported as silent.
+pub(crate) fn check_admitted<'a, T: 'a>(
+    answers: impl Iterator<Item = &'a Result<T, Refusal>>,
+) -> Result<(), Refusal> {
+    let refusals: Option<Vec<&Refusal>> = answers.map(|it| it.as_ref().err()).collect();
+    let mut refusals = refusals.into_iter().flatten();
     match refusals.find(|it| it.code() == dfs_wire::Code::Denied) {
-        Some(denied) if answers.iter().all(|it| it.answer.is_err()) => Err(denied.clone()),
-        _ => Ok(()),
+        Some(denied) => Err(denied.clone()),
+        None => Ok(()),
     }
 }
 

@@ -140,7 +140,8 @@ pub(crate) async fn gather(env: &Env, connector: &Arc<NodeConnector>) -> Result<
         losses,
         processes
     );
-    tellers::check_admitted(&processes)?;
+    tellers::check_admitted(processes.iter().map(|it| &it.answer))
+        .map_err(|denied| denied.naming("cannot read the status of the cluster"))?;
     let status = Status {
         sequencer: status,
         units,

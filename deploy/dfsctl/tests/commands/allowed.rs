@@ -137,6 +137,12 @@ fn every_user_gets_the_answers_of_the_tables() {
     assert!(wrong.is_empty(), "{wrong:#?}");
     assert!(rows >= 300, "{rows}");
     assert_rotations_are_audited(&system);
+    let mut why = system.command(["why", "/"]);
+    why.env("DFSCTL_ACCESS_KEY", &users[0].key)
+        .env("DFSCTL_SECRET_KEY", &users[0].secret);
+    let said = String::from_utf8(why.output().expect("it runs").stderr).expect("text");
+    let error = "the status of the cluster\n  why: alice does not have the role `observe`";
+    assert!(said.contains(error), "{said}");
 }
 
 #[test]

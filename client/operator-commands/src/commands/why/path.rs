@@ -60,7 +60,7 @@ async fn look(call: &Call, typed: &OsStr) -> Outcome<(ResolvedAddress, Seen<Entr
 async fn hangs(call: &Call, typed: &OsStr, cluster: &Cluster, found: &status::Seen) -> Outcome {
     let status = &found.status;
     let (sequencer, connector) = (&status.sequencer, &cluster.connector);
-    let (spans, _) = request::kept(call, connector, sequencer, call.trace_id).await;
+    let (spans, _) = request::kept(call, connector, sequencer, call.trace_id).await?;
     let waits = Tree::of(spans).map(|tree| request::verdict(&tree, sequencer));
     // The spans name the materializer that was asked, and not the holders that are away.
     let (away, advice) = slices::unreadable(found)

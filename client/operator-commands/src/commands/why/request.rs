@@ -1,6 +1,8 @@
 //! Explains a request: shows the spans that all members keep of it, as a tree.
 use super::folding::folded;
 use super::spans::{Step, Tree, field, shown};
+use crate::status::gather::patiently;
+use crate::tellers::check_admitted;
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
@@ -14,16 +16,12 @@ use futures::future::join_all;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::fmt::Write;
-use std::time::Duration;
-
-/// The time for one member to answer. Later ones are omitted, and the output says so.
-const MEMBER_WITHIN: Duration = Duration::from_secs(2);
 
 pub(super) async fn why(call: &Call, trace_id: u128) -> Outcome {
     let id = format!("{trace_id:032x}");
     let connector = call.connections.connector().await?;
     let status = connector.sequencer().await?.status().await?;
-    let (spans, silent) = kept(call, &connector, &status, trace_id).await;
+    let (spans, silent) = kept(call, &connector, &status, trace_id).await?;
     if !silent.is_empty() {
         call.messages.note(&format!(
             "no answer from {}: their steps are missing",
@@ -55,26 +53,28 @@ pub(super) async fn why(call: &Call, trace_id: u128) -> Outcome {
 }
 
 /// Returns the spans that this process and all members keep of the request, and the members that did not answer.
+/// Fails if the user may not read them.
 pub(super) async fn kept(
     call: &Call,
     connector: &NodeConnector,
     status: &v1::SequencerStatusAnswer,
     trace_id: u128,
-) -> (Vec<v1::TracedSpan>, Vec<String>) {
+) -> Outcome<(Vec<v1::TracedSpan>, Vec<String>)> {
     let asked = addresses(status).into_iter().map(|address| async move {
         let reply = connector.spans(&address, trace_id);
-        let reply = call.env.timeout(MEMBER_WITHIN, reply).await;
+        let reply = patiently(&call.env, &address, reply).await;
         (address, reply)
     });
     let reply = join_all(asked).await;
+    check_admitted(reply.iter().map(|it| &it.1))?;
     let (mut spans, mut silent) = (ring::spans_of(trace_id, call.env.now()), Vec::new());
     for (address, reply) in reply {
         match reply {
-            Ok(Ok(reply)) => spans.extend(reply.spans),
-            Ok(Err(_)) | Err(_) => silent.push(address),
+            Ok(reply) => spans.extend(reply.spans),
+            Err(_) => silent.push(address),
         }
     }
-    (spans, silent)
+    Ok((spans, silent))
 }
 
 /// Returns the address of every process that may have spans.
