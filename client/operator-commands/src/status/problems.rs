@@ -39,7 +39,7 @@ use dfs_cli::figures;
 use dfs_wire::roles::RoleName;
 use dfs_wire::{Code, Refusal, v1};
 use removal::{Irreplaceable, irreplaceable};
-pub(crate) use room::{more_space, reported, unmet_settings};
+pub(crate) use room::{more_space, possible_replicas, reported, unmet_settings};
 use starting::{has_just_started, is_opening};
 
 /// A problem.

@@ -1,6 +1,6 @@
 //! Tests what `status` says when no primary answers: it was replaced, it is out of reach, or a spare could take over.
-use super::super::problems::problems;
 use super::super::problems::removal::{Irreplaceable, irreplaceable};
+use super::super::problems::{possible_replicas, problems};
 use super::super::{Seen, to_text};
 use super::slices::history_with_snapshot;
 use super::{closed_stripe, seen, whats};
@@ -74,6 +74,7 @@ fn a_spare_is_named_and_nobody_is_told_to_wait_for_it() {
     assert!(to_text(&seen, false).contains("\nspare: materializer/5\n"));
     seen.status.materializers[1].0.replica_of = vec![0];
     assert!(!to_text(&seen, false).contains("spare"));
+    assert_eq!(possible_replicas(&seen), 1, "the setting allows only one");
 }
 
 #[test]

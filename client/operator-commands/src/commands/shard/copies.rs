@@ -1,6 +1,7 @@
 //! `dfsctl shard copies`: shows and sets how many materializers store each slice of the entries, or each bucket of the block map.
 use crate::following::{Late, Look, Pace, follow};
 use crate::status::gather::{Seen, gather};
+use crate::status::problems::possible_replicas;
 use crate::status::slices::{Divided, Share, Slices, State};
 use crate::status::spares;
 use dfs_cli::call::Call;
@@ -98,7 +99,7 @@ pub(super) async fn run(call: &Call, args: &Args) -> Outcome {
 
 fn notes(seen: &Seen, of: Divided, copies: u32) -> impl Iterator<Item = String> {
     let (all, spares) = (seen.status.materializers.len(), spares::all(seen).len());
-    let (replicas, parts) = ((all - spares) as u64, of.parts());
+    let (replicas, parts) = (possible_replicas(seen) as u64, of.parts());
     let single = (copies == 1).then(|| {
         "with one copy, the files of a materializer that fails are unavailable until it returns, or until their \
          entries are computed from the log"

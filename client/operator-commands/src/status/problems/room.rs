@@ -34,13 +34,20 @@ pub(crate) fn unmet_settings(seen: &Seen) -> Vec<Problem> {
     let wanted = setting(seen, Setting::ShardReplicas);
     let replicas = wanted.and_then(|wanted| too_few_replicas(seen, wanted));
     let racks = too_few_racks(seen);
-    let holders = Slices::all(seen).filter_map(|it| too_few_holders(&it, wanted?));
+    let holders = Slices::all(seen).filter_map(|it| too_few_holders(seen, &it, wanted?));
     let found = files.into_iter().chain(replicas).chain(holders);
     found.chain(racks).collect()
 }
 
-/// `allowed` is the setting `shard_replicas`. Materializers that are away count, because they have a problem of their own.
-fn too_few_holders(slices: &Slices<'_>, allowed: usize) -> Option<Problem> {
+/// Returns how many replicas the cluster has once all materializers have joined. Those that are away count, because
+/// they have a problem of their own.
+pub(crate) fn possible_replicas(seen: &Seen) -> usize {
+    let there = seen.status.materializers.len();
+    setting(seen, Setting::ShardReplicas).map_or(there, |allowed| there.min(allowed))
+}
+
+/// `allowed` is the setting `shard_replicas`.
+fn too_few_holders(seen: &Seen, slices: &Slices<'_>, allowed: usize) -> Option<Problem> {
     let (copies, there) = (slices.map.copies as usize, slices.shares.len());
     let start = "start more materializers: dfsctl serve materializer --config FILE";
     let raise = format!("allow more replicas: dfsctl config set shard_replicas {copies}");
@@ -51,7 +58,7 @@ fn too_few_holders(slices: &Slices<'_>, allowed: usize) -> Option<Problem> {
         (true, true) => format!("{start}; then {raise}"),
     };
     let (title, command) = (slices.of.title(), slices.of.command());
-    let replicas = figures::count(there.min(allowed) as u64, "replica", "replicas");
+    let replicas = figures::count(possible_replicas(seen) as u64, "replica", "replicas");
     let what =
         format!("the {title} should have {copies} copies, but the cluster has only {replicas}");
     Some(Problem::of(what).act(format!(
