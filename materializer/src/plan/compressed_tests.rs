@@ -164,6 +164,7 @@ fn directories_inherit_the_codec() {
         };
         let entry = read::answer_stat(alone.head(), &request).unwrap();
         assert!(entry.xattrs.is_empty());
+        assert_eq!(entry.was_history_never_off, at.is_empty());
         entry.compression.map(|it| (it.codec(), it.above))
     };
     assert_eq!(compression(&alone, "a/b"), None);

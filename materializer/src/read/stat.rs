@@ -96,9 +96,11 @@ fn add_policies(at: At<'_>, tree: u64, entry: &mut v1::Entry) -> Result<(), Refu
         is_off: value.as_bytes() == HISTORY_OFF,
         above,
     });
-    entry.was_history_never_off = state::history_off(at.snapshot)
-        .map_err(store_failed)?
-        .is_none();
+    // No cache has this row, and clients ask only the root.
+    if entry.inode == state::ROOT_INODE {
+        let used = state::history_off(at.snapshot).map_err(store_failed)?;
+        entry.was_history_never_off = used.is_none();
+    }
     entry.policy = stored.and_then(|(above, name)| {
         let redundancy = Some(Redundancy::by_name(&name).ok()?);
         Some(v1::Policy { redundancy, above })

@@ -20,6 +20,8 @@ const AT_ONCE: usize = 64;
 #[derive(Default)]
 pub struct Safeguard {
     snapshot: Option<PinId>,
+    /// `None`: no copy has asked yet.
+    may_be_off: Option<bool>,
     /// If one step was skipped and another may have released contents, the snapshot can have the only copy of a file.
     pub(super) has_skipped: bool,
     pub(super) has_released: bool,
@@ -50,28 +52,15 @@ impl Safeguard {
         at: &Address,
         is_directory: bool,
     ) -> Result<(), Refusal> {
-        if fs.dry_run || self.snapshot.is_some() {
+        if self.may_be_off.is_none() {
+            let answer = unless_refused(Box::pin(fs.may_history_be_off()).await)?;
+            self.may_be_off = answer.or(Some(true));
+        }
+        if self.may_be_off == Some(false) {
             return Ok(());
         }
-        // A symlink has no policy, and the copy follows those on its way.
-        let direct = unless_refused(Box::pin(fs.without_links(at, When::Head)).await)?;
-        let at = direct.as_ref().unwrap_or(at);
-        let target = Threatened {
-            at: at.clone(),
-            is_directory,
-            when: When::Head,
-        };
-        let mut found = first_off(fs, vec![target]).await?;
-        if found.is_none()
-            && is_directory
-            && unless_refused(Box::pin(fs.may_history_be_off()).await)? != Some(false)
-        {
-            found = Box::pin(first_off_below(fs, at)).await?;
-        }
-        if let Some(entry) = found {
-            self.snapshot = make(fs, "copy", &entry).await?;
-        }
-        Ok(())
+        let search = Box::pin(first_off_in_target(fs, at, is_directory));
+        self.cover_found(fs, "copy", search).await
     }
 
     /// Notes the numbers of entries that a copy has changed, and of those that have failed.
@@ -91,10 +80,21 @@ impl Safeguard {
         verb: &str,
         entries: Vec<Threatened>,
     ) -> Result<(), Refusal> {
+        let search = Box::pin(first_off(fs, entries));
+        self.cover_found(fs, verb, search).await
+    }
+
+    /// Makes the snapshot if the search finds an entry. The search runs only if a snapshot can still be needed.
+    async fn cover_found(
+        &mut self,
+        fs: &Fs,
+        verb: &str,
+        search: impl Future<Output = Result<Option<Threatened>, Refusal>>,
+    ) -> Result<(), Refusal> {
         if fs.dry_run || self.snapshot.is_some() {
             return Ok(());
         }
-        if let Some(entry) = first_off(fs, entries).await? {
+        if let Some(entry) = search.await? {
             self.snapshot = make(fs, verb, &entry).await?;
         }
         Ok(())
@@ -128,6 +128,26 @@ async fn first_off(fs: &Fs, mut entries: Vec<Threatened>) -> Result<Option<Threa
         }
     }
     Ok(None)
+}
+
+/// Does the same for the target of a copy, and for everything below it.
+async fn first_off_in_target(
+    fs: &Fs,
+    at: &Address,
+    is_directory: bool,
+) -> Result<Option<Threatened>, Refusal> {
+    // A symlink has no policy, and the copy follows those on its way.
+    let direct = unless_refused(Box::pin(fs.without_links(at, When::Head)).await)?;
+    let at = direct.as_ref().unwrap_or(at);
+    let target = Threatened {
+        at: at.clone(),
+        is_directory,
+        when: When::Head,
+    };
+    match first_off(fs, vec![target]).await? {
+        None if is_directory => Box::pin(first_off_below(fs, at)).await,
+        found => Ok(found),
+    }
 }
 
 /// Does the same for the files below a directory. Only those with extents count: contents in records keep their history.
