@@ -101,8 +101,8 @@ impl Search {
         };
         let tree = self.files.tree;
         let limit_ns = self.begun.modified_before_ns;
-        let visited = &mut self.sharing.visited;
-        visited.clear();
+        let sharing = &mut self.sharing;
+        sharing.begin_step();
         found.is_last = self.files.next(read, |file, part, _| {
             let mtime_ns = file.value.attr.unwrap_or_default().mtime_ns;
             if limit_ns.is_some_and(|limit_ns| mtime_ns >= limit_ns) {
@@ -110,7 +110,7 @@ impl Search {
             }
             let content = (tree, file.value.content_key());
             // This includes files that were renamed during the search. Their extents fail the last check, so another search follows.
-            visited.insert(content, FileName::of(file));
+            sharing.visit(content, FileName::of(file));
             let mut extents = part.extents.iter();
             extents.try_for_each(|extent| judge.add(content, extent, &mut found))
         })?;

@@ -67,7 +67,7 @@ impl<'a> Users<'a> {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sharing {
     /// The files of the last step.
-    pub(super) visited: BTreeMap<ContentKey, FileName>,
+    visited: BTreeMap<ContentKey, FileName>,
     /// The files of the conversion that share extents.
     met: BTreeMap<ContentKey, FileName>,
     /// The extents with users that the search has not met, each with the number of visits until its holds are read again.
@@ -77,6 +77,16 @@ pub(crate) struct Sharing {
 }
 
 impl Sharing {
+    /// Forgets the files of the last step.
+    pub(super) fn begin_step(&mut self) {
+        self.visited.clear();
+    }
+
+    /// Notes a file of the present step.
+    pub(super) fn visit(&mut self, file: ContentKey, name: FileName) {
+        self.visited.insert(file, name);
+    }
+
     /// Returns `None` if the search has not met the file, or does not remember it.
     pub(super) fn name_of(&self, file: ContentKey) -> Option<&FileName> {
         self.visited.get(&file).or_else(|| self.met.get(&file))
