@@ -89,6 +89,7 @@ impl Pair {
         };
         releases.then(|| Threatened {
             at: self.paths.to.clone(),
+            path: self.paths.to.to_wire().path,
             is_directory,
             when: When::Head,
         })

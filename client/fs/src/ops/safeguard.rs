@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use dfs_wire::Refusal;
 use dfs_wire::v1::{NamedPinKind, PinId, PinOptions};
 use futures::TryStreamExt;
@@ -31,6 +32,8 @@ pub struct Safeguard {
 #[derive(Clone)]
 pub(super) struct Threatened {
     pub(super) at: Address,
+    /// The path from the root. If it is too long, `at` begins at an inode, where no snapshot can be made.
+    pub(super) path: Bytes,
     pub(super) is_directory: bool,
     /// The moment at which it had this path.
     pub(super) when: When,
@@ -141,6 +144,7 @@ async fn first_off_in_target(
     let at = direct.as_ref().unwrap_or(at);
     let target = Threatened {
         at: at.clone(),
+        path: at.to_wire().path,
         is_directory,
         when: When::Head,
     };
@@ -155,14 +159,15 @@ async fn first_off_below(fs: &Fs, top: &Address) -> Result<Option<Threatened>, R
     let mut walk = fs.walk_deep(top, When::Head, usize::MAX);
     let (mut files, mut last_parent) = (Vec::new(), None);
     while let Some(reached) = unless_refused(walk.try_next().await)?.flatten() {
-        let walked = reached.walked;
+        let walked = &reached.walked;
         // All files of a directory have the same policy.
         if walked.entry.extents == 0 || last_parent == Some(walked.entry.parent) {
             continue;
         }
         last_parent = Some(walked.entry.parent);
         files.push(Threatened {
-            at: walked.address,
+            at: walked.address.clone(),
+            path: reached.path().into(),
             is_directory: false,
             when: When::Head,
         });
@@ -200,10 +205,15 @@ async fn is_off(fs: &Fs, directory: &Address, when: When) -> Result<bool, Refusa
 async fn make(fs: &Fs, verb: &str, entry: &Threatened) -> Result<Option<PinId>, Refusal> {
     let name = format!("before-{verb}-{:08x}", fs.env().random_u64() as u32);
     let id = PinId::new(NamedPinKind::Snapshot, name);
-    let above = std::iter::successors(Some(entry.at.clone()), Address::parent);
-    let mut places = Vec::from_iter(above.chain([Address::default()]));
+    let mut places = vec![Address::default(), Address::root(entry.at.tree())];
+    for name in entry.path.split(|byte| *byte == b'/') {
+        match places[places.len() - 1].join(name) {
+            Ok(below) => places.push(below),
+            Err(_) => break,
+        }
+    }
     places.dedup();
-    for at in places.iter().rev() {
+    for at in &places {
         let made = fs
             .create_pin(&id, at, When::Head, PinOptions::default())
             .await;

@@ -24,7 +24,7 @@ use crate::entry::Entry;
 use crate::fs::Fs;
 use crate::when::When;
 use forecast::Forecast;
-use missing::{Hiding, Missing, is_removal};
+use missing::{Hiding, Missing, address_of, is_removal};
 
 const WHAT: &str = "the undo";
 /// The fewest steps that a request offers. The primary reads all of them, also those that it then leaves for later.
@@ -274,7 +274,7 @@ impl Undo {
                 return Ok(false);
             };
             let (page, next) = self.fs.undo_page(request).await?;
-            let threatened = page.steps.iter().filter_map(threatened).collect();
+            let threatened = Box::pin(threatened(&self.fs, &page.steps)).await?;
             Box::pin(self.safeguard.cover(&self.fs, "undo", threatened)).await?;
             self.hidden += page.hidden;
             self.too_old += page.too_old;
@@ -491,13 +491,24 @@ fn releases(step: &v1::UndoStep) -> bool {
     matches!(step.kind(), v1::UndoKind::Create | v1::UndoKind::Write)
 }
 
-fn threatened(step: &v1::UndoStep) -> Option<Threatened> {
-    let path = Some(&step.path_after).filter(|_| releases(step))?;
-    Some(Threatened {
-        at: Address::in_tree(step.tree, path).ok()?,
-        is_directory: step.with_entries,
-        when: When::Lsn(step.id?.lsn),
-    })
+/// Returns the entries whose contents the inverses of these steps may release.
+async fn threatened(fs: &Fs, steps: &[v1::UndoStep]) -> Result<Vec<Threatened>, Refusal> {
+    let mut entries = Vec::new();
+    for step in steps {
+        let Some(id) = step.id.filter(|_| releases(step)) else {
+            continue;
+        };
+        let when = When::Lsn(id.lsn);
+        if let Some(at) = address_of(fs, step.tree, &step.path_after, when).await? {
+            entries.push(Threatened {
+                at,
+                path: step.path_after.clone(),
+                is_directory: step.with_entries,
+                when,
+            });
+        }
+    }
+    Ok(entries)
 }
 
 /// The first steps of the page, which have the same outcome.

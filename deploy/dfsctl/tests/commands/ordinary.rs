@@ -332,6 +332,18 @@ fn an_owner_restores_a_directory_without_history() {
     alice.ok("restore /home/db --at snap/s");
     assert_eq!(alice.ok("cat /home/db/f"), "kept");
 
+    // The second undo removes a file whose path is too long for an address. Alice may not make a snapshot of the root.
+    let chain = vec!["n".repeat(250); 9].join("/");
+    alice.ok(&format!("mkdir -p /home/long/{chain}"));
+    alice.ok(&format!("put f /home/e/{chain}/f"));
+    let removed = lsn(&alice.ok(&format!("rm /home/e/{chain}/f")));
+    alice.ok(&format!("mv /home/e /home/long/{chain}/e"));
+    alice.system.steps("retention set /home/long --history off");
+    let made = lsn(&alice.ok(&format!("undo {removed} -y")));
+    alice.ok(&format!("undo {made} -y"));
+    let log = alice.system.steps(&format!("log tail --from {made}"));
+    assert!(log.contains("PinSet snapshot/before-undo-"), "{log}");
+
     let open = lsn(&alice.ok("mkdir -m 755 /home/d"));
     alice.ok("chmod 700 /home/d");
     alice.ok("put f /home/d/private");

@@ -261,7 +261,7 @@ pub(super) fn is_removal(step: &UndoStep) -> bool {
 
 /// Returns an address for the path of a step. If the path is too long, it begins at the inode of a directory above the entry.
 /// Returns `None` if the user cannot find that directory.
-async fn address_of(
+pub(super) async fn address_of(
     fs: &Fs,
     tree: u64,
     path: &[u8],
