@@ -1,10 +1,10 @@
 //! An address together with its cluster. Commands work on places.
-use crate::address::Address;
+use crate::address::{self, Address};
 use crate::calendar;
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
 use crate::moment::Moment;
-use dfs_fs::{Code, Fs, When};
+use dfs_fs::{Code, Entry, Fs, When};
 use std::fmt::Display;
 
 /// An address that was resolved.
@@ -38,6 +38,12 @@ impl ResolvedAddress {
         })
     }
 
+    /// Returns the place of an entry that a listing of this directory has returned. Only `typed` is sure to have its whole path.
+    pub fn join_entry(&self, entry: &Entry) -> Outcome<ResolvedAddress> {
+        let at = self.at.join_entry(entry)?;
+        Ok(self.found_at(at, &address::join(&self.typed.path, &entry.name)))
+    }
+
     /// Follows the symlinks on the way to the place once. Changes at and below the result follow no further ones.
     pub async fn fixed(&self, when: When) -> Outcome<ResolvedAddress> {
         Ok(ResolvedAddress {
@@ -49,15 +55,20 @@ impl ResolvedAddress {
 
     /// Returns the place of another path in the same tree.
     pub fn elsewhere(&self, path: &[u8]) -> Outcome<ResolvedAddress> {
-        Ok(ResolvedAddress {
-            at: dfs_fs::Address::in_tree(self.at.tree(), path)?,
+        Ok(self.found_at(dfs_fs::Address::in_tree(self.at.tree(), path)?, path))
+    }
+
+    /// Does the same for an entry of a walk, whose path may be too long for its address.
+    pub fn found_at(&self, at: dfs_fs::Address, path: &[u8]) -> ResolvedAddress {
+        ResolvedAddress {
+            at,
             typed: Address {
                 path: path.to_vec(),
                 directory: false,
                 ..self.typed.clone()
             },
             ..self.clone()
-        })
+        }
     }
 
     /// Fixes the place at this LSN, so that all pages and files are from the same moment.

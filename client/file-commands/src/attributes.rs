@@ -50,8 +50,8 @@ pub async fn change(
         Err(refusal) if refusal.code() == Code::Denied => report(refusal.into()),
         Err(refusal) => return Err(refusal.into()),
     }
-    let walk = place.fs.walk(&place.at, place.when);
-    let sent = walk.try_filter_map(async |walked| {
+    let walk = place.fs.walk_deep(&place.at, place.when, usize::MAX);
+    let sent = walk.map_ok(|it| it.walked).try_filter_map(async |walked| {
         let left_out = walked.entry.kind == Kind::Symlink && below != Below::All;
         Ok((!left_out).then_some(walked))
     });

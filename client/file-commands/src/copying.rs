@@ -1,5 +1,6 @@
 //! Copies within one cluster. A file takes one record, and a directory is copied entry by entry. No bytes are moved.
 use crate::target;
+use bytes::Bytes;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::{Call, ResolvedAddress};
@@ -37,6 +38,8 @@ pub struct Copied {
 /// The source or an entry below it, and the place of its copy.
 struct Goes {
     at: Address,
+    /// The whole path of the source. If it is too long, `at` begins at an inode.
+    path: Bytes,
     entry: Entry,
     to: ResolvedAddress,
 }
@@ -44,11 +47,7 @@ struct Goes {
 impl Copying<'_> {
     /// `root`: the entry at `from`.
     pub async fn copy(&self, root: &Entry, to: &ResolvedAddress) -> Outcome<Copied> {
-        let root = Goes {
-            at: self.from.at.clone(),
-            entry: root.clone(),
-            to: to.clone(),
-        };
+        let root = self.root(root.clone(), to.clone());
         if root.entry.is_directory() {
             return self.tree(root).await;
         }
@@ -62,17 +61,26 @@ impl Copying<'_> {
 
     /// Copies a file or a symlink as a part of its directory: other names of the file that it replaces keep their bytes.
     pub async fn copy_beside_others(&self, entry: Entry, to: ResolvedAddress) -> Outcome {
-        let at = self.from.at.clone();
-        self.one(&Goes { at, entry, to }, true).await.map(drop)
+        self.one(&self.root(entry, to), true).await.map(drop)
+    }
+
+    fn root(&self, entry: Entry, to: ResolvedAddress) -> Goes {
+        Goes {
+            at: self.from.at.clone(),
+            path: Bytes::copy_from_slice(self.from.at.path()),
+            entry,
+            to,
+        }
     }
 
     async fn tree(&self, root: Goes) -> Outcome<Copied> {
         // If the target directory exists, files in it may have to be replaced.
         let is_there = root.to.fs.find(&root.to.at, When::Head).await?.is_some();
         // A directory is copied before its entries. Files do not wait for each other.
-        let (directories, others) = self.below(root).await?;
-        let mut made = self.directories(directories, is_there).await?;
-        let others = others.into_iter().filter(|goes| !made.refuses(&goes.at));
+        let mut made = Made::default();
+        let (directories, others) = self.below(root, &mut made).await?;
+        self.directories(directories, is_there, &mut made).await?;
+        let others = others.into_iter().filter(|goes| !made.refuses(&goes.to.at));
         let copies = stream::iter(others.collect::<Vec<_>>());
         let copies = copies.map(|goes| async move { self.one(&goes, is_there).await });
         let mut copies = copies.buffer_unordered(self.jobs);
@@ -103,39 +111,60 @@ impl Copying<'_> {
     }
 
     /// Makes the directories from the root down. Fails if the root cannot be made.
-    async fn directories(&self, directories: Vec<Goes>, is_there: bool) -> Outcome<Made> {
-        let mut made = Made::default();
+    async fn directories(
+        &self,
+        directories: Vec<Goes>,
+        is_there: bool,
+        made: &mut Made,
+    ) -> Outcome {
         for goes in directories {
             let stays = self.no_replace && is_there && goes.is_there().await?;
-            if stays || made.refuses(&goes.at) {
+            if stays || made.refuses(&goes.to.at) {
                 continue;
             }
             let done = self.one(&goes, is_there).await;
             match done {
                 Ok(_) => made.to_settle.push(goes),
                 Err(failure) if goes.at == self.from.at => return Err(failure),
-                Err(_) => made.refused.push(goes.at),
+                Err(_) => made.refused.push(goes.to.at),
             }
-            self.count(done, &mut made)?;
+            self.count(done, made)?;
         }
-        Ok(made)
+        Ok(())
     }
 
-    /// Returns the directories from the root down, and all other entries.
-    async fn below(&self, root: Goes) -> Outcome<(Vec<Goes>, Vec<Goes>)> {
+    /// Returns the directories from the root down, and all other entries. Reports those whose new path would be too long.
+    async fn below(&self, root: Goes, made: &mut Made) -> Outcome<(Vec<Goes>, Vec<Goes>)> {
         let (from, to) = (self.from, Box::pin(root.to.fixed(When::Head)).await?);
         let (mut directories, mut others) = (vec![root], Vec::new());
-        let mut walk = from.fs.walk(&from.at, from.when);
-        while let Some(walked) = walk.try_next().await? {
-            let below = &walked.address.path()[from.at.path().len()..];
+        let mut walk = from.fs.walk_deep(&from.at, from.when, usize::MAX);
+        while let Some(reached) = walk.try_next().await? {
+            let (path, walked) = (reached.shared_path(), reached.walked);
+            let (at, entry) = (walked.address, walked.entry);
+            if !entry.is_directory() && is_unfinished(&entry.name) {
+                continue; // an unfinished file of a transfer
+            }
+            let below = &path[from.at.path().len()..];
+            let to = match to.at.join(below) {
+                Ok(target) => to.elsewhere(target.path())?,
+                Err(refusal) => {
+                    // The failure of a directory stands for everything below it.
+                    if to.at.join(&below[..below.len() - entry.name.len()]).is_ok() {
+                        let what = format!("cannot copy {}", from.found_at(at, &path).typed);
+                        let advice = "Copy a directory above it to a shorter path";
+                        self.count(Err(refusal.naming(what).advice(advice).into()), made)?;
+                    }
+                    continue;
+                }
+            };
             let goes = Goes {
-                to: to.elsewhere(to.at.join(below)?.path())?,
-                at: walked.address,
-                entry: walked.entry,
+                at,
+                path,
+                entry,
+                to,
             };
             match goes.entry.is_directory() {
                 true => directories.push(goes),
-                false if is_unfinished(&goes.entry.name) => {} // an unfinished file of a transfer
                 false => others.push(goes),
             }
         }
@@ -146,7 +175,7 @@ impl Copying<'_> {
     /// directory, continues with the others.
     async fn settle(&self, made: &mut Made) -> Outcome {
         let (when, directories) = (self.from.when, std::mem::take(&mut made.to_settle));
-        let set = stream::iter(directories).map(|Goes { at, entry, to }| async move {
+        let set = stream::iter(directories).map(|Goes { at, entry, to, .. }| async move {
             let extended = to.fs.copy_extended(&at, when, &to.at).await;
             let set = to
                 .fs
@@ -162,7 +191,7 @@ impl Copying<'_> {
     }
 
     async fn one(&self, goes: &Goes, beside_others: bool) -> Outcome<Committed> {
-        let (from, Goes { at, entry, to }) = (self.from, goes);
+        let (from, Goes { at, entry, to, .. }) = (self.from, goes);
         if self.call.options.dry_run && *at != from.at {
             let is_there = beside_others && to.fs.find(&to.at, When::Head).await?.is_some();
             if !is_there {
@@ -172,7 +201,7 @@ impl Copying<'_> {
         let fs = if *at == from.at { &from.fs } else { &to.fs };
         let replace = !self.no_replace;
         if replace && (beside_others || *at == from.at) {
-            let source = from.elsewhere(at.path())?;
+            let source = from.found_at(at.clone(), &goes.path);
             target::refuse_onto_its_end("copy", &source, entry, to).await?;
         }
         let options = CopyOptions {
@@ -240,7 +269,7 @@ impl Made {
         failure.exit == Exit::Trimmed && is_later && std::mem::replace(&mut self.is_trimmed, true)
     }
 
-    /// Returns whether the entry would go into a directory that could not be made.
+    /// Returns whether this target lies in a directory that could not be made.
     fn refuses(&self, at: &Address) -> bool {
         self.refused.iter().any(|above| above.contains(at))
     }

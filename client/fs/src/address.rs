@@ -215,6 +215,16 @@ impl Address {
         })
     }
 
+    /// Returns the address of an entry that a listing of this directory has returned. If its path is too long, the address
+    /// begins at the inode of the directory.
+    pub fn join_entry(&self, entry: &Entry) -> Result<Address, Refusal> {
+        match self.join(&entry.name) {
+            // Older builds do not name the parent.
+            Err(_) if entry.parent != 0 => Ok(Address::place_of(self.tree, entry)),
+            joined => joined,
+        }
+    }
+
     /// Returns true for the same address and for everything below it. If both paths begin at different directories,
     /// the answer is false, because the addresses do not show it.
     pub fn contains(&self, other: &Address) -> bool {

@@ -43,14 +43,20 @@ pub struct Reached {
 impl Reached {
     /// Returns the whole path, in the form of [`Address::path`]. It begins where the address of the walk begins.
     pub fn path(&self) -> Vec<u8> {
-        whole_path(&self.base_path, &self.walked.address)
+        self.shared_path().into()
+    }
+
+    /// Does the same without a copy, unless the path is too long for an address.
+    pub fn shared_path(&self) -> Bytes {
+        whole_path(&self.base_path, self.walked.address.to_wire().path)
     }
 }
 
-fn whole_path(base_path: &[u8], at: &Address) -> Vec<u8> {
+/// Appends names to a path, which may be empty or too long for an address.
+fn whole_path(base_path: &[u8], names: Bytes) -> Bytes {
     match base_path.is_empty() {
-        true => at.path().to_vec(),
-        false => [base_path, at.path()].join(&b'/'),
+        true => names,
+        false => [base_path, &names[..]].join(&b'/').into(),
     }
 }
 
@@ -236,9 +242,10 @@ impl Walk {
         for entry in page.value.entries {
             let (address, base_path) = match directory.join(&entry.name) {
                 Err(_) if self.long_paths == LongPaths::ByInode => {
-                    let path = own_path
-                        .get_or_insert_with(|| whole_path(&listed.base_path, directory).into());
-                    (Address::place_of(directory.tree(), &entry), path.clone())
+                    let path = own_path.get_or_insert_with(|| {
+                        whole_path(&listed.base_path, directory.to_wire().path)
+                    });
+                    (directory.join_entry(&entry)?, path.clone())
                 }
                 joined => (joined?, listed.base_path.clone()),
             };

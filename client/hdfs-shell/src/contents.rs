@@ -352,7 +352,7 @@ async fn parts(location: Location) -> ShellResult<Vec<Location>> {
     let entries = location.list().await?;
     let is_whole = |entry: &&Entry| entry.is_file() && !is_unfinished(&entry.name);
     let files = entries.iter().filter(is_whole);
-    files.map(|entry| location.join(&entry.name)).collect()
+    files.map(|entry| location.join(entry)).collect()
 }
 
 pub(super) async fn append(call: &Call, mut words: Words) -> ShellResult {

@@ -76,7 +76,7 @@ async fn below(call: &Call, terms: &[Term], location: Location, is_directory: bo
         return Ok(());
     }
     for entry in location.list().await? {
-        let found = location.join(&entry.name)?;
+        let found = location.join(&entry)?;
         match Box::pin(below(call, terms, found, entry.is_directory())).await {
             Err(complaint) if !complaint.line.is_empty() => complain(call, "find", &complaint),
             done => done?,

@@ -56,7 +56,7 @@ impl ListOptions {
     async fn rows(&self, directory: &Location, entries: Vec<Entry>) -> ShellResult<Vec<Row>> {
         let mut all = Vec::with_capacity(entries.len());
         for entry in &entries {
-            let below = directory.join(&entry.name)?;
+            let below = directory.join(entry)?;
             all.push(self.stored(&below, entry).await?);
         }
         let rows = entries.into_iter().zip(all);
@@ -135,7 +135,7 @@ async fn directory(
     for row in &rows {
         lines(call, std::slice::from_ref(row), shape, &names)?;
         if row.entry.is_directory() {
-            let below = location.join(&row.entry.name)?;
+            let below = location.join(&row.entry)?;
             if let Err(complaint) = Box::pin(directory(call, name, &below, shape)).await {
                 complain(call, name, &complaint);
             }

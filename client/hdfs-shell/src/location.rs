@@ -1,9 +1,10 @@
 //! A source or a target, in a cluster or on this machine (`file:///a`). Commands that read accept both.
 use super::local_path::LocalPath;
-use super::{Complaint, Path, ShellResult};
+use super::{Complaint, Path, ShellResult, uri};
 use bytes::Bytes;
 use dfs_cli::call::Call;
 use dfs_cli::owner::Names;
+use dfs_cli::quote;
 use dfs_cli::walk::Listing;
 use dfs_fs::{Entry, Refusal, Usage};
 use futures::stream::{BoxStream, StreamExt, TryStreamExt};
@@ -81,17 +82,21 @@ impl Location {
             return self.list().await;
         };
         let place = &path.place;
-        let walk = place.fs.walk_with_extents(&place.at, place.when, 1);
-        let entries = walk.map_ok(|walked| walked.entry).try_collect();
+        let walk = place.fs.walk_deep_with_extents(&place.at, place.when, 1);
+        let entries = walk.map_ok(|it| it.walked.entry).try_collect();
         let mut entries: Vec<Entry> = entries.await.map_err(path.refused())?;
         entries.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(entries)
     }
 
-    pub(super) fn join(&self, name: &[u8]) -> ShellResult<Location> {
+    /// Returns the location of an entry of this directory.
+    pub(super) fn join(&self, entry: &Entry) -> ShellResult<Location> {
         Ok(match self {
-            Location::Cluster(path) => Location::Cluster(path.join(name)?),
-            Location::Local(local) => Location::Local(local.join(name)),
+            Location::Cluster(path) => Location::Cluster(Path {
+                shown: uri::shown_below(&path.shown, &quote::shown(&entry.name)),
+                place: path.place.join_entry(entry)?,
+            }),
+            Location::Local(local) => Location::Local(local.join(&entry.name)),
         })
     }
 

@@ -132,14 +132,13 @@ pub(super) async fn below<F: Future<Output = ShellResult>>(
     }
     let top = Box::pin(path.place.fixed(When::Lsn(lsn))).await?;
     let above = top.at.path().len();
-    let walked = top.fs.walk(&top.at, When::Lsn(lsn));
-    let mut walked = std::pin::pin!(walked);
-    while let Some(found) = walked.try_next().await.map_err(path.refused())? {
-        let at = found.address.path();
-        let relative = quote::shown(&at[above..]);
+    let mut walk = top.fs.walk_deep(&top.at, When::Lsn(lsn), usize::MAX);
+    while let Some(reached) = walk.try_next().await.map_err(path.refused())? {
+        let (whole, found) = (reached.shared_path(), reached.walked);
+        let relative = quote::shown(&whole[above..]);
         let below = Path {
             shown: uri::shown_below(&path.shown, relative.trim_matches('/')),
-            place: top.elsewhere(at)?,
+            place: top.found_at(found.address, &whole),
         };
         if let Err(complaint) = one(below, found.entry).await {
             complain(call, name, &complaint);

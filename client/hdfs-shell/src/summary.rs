@@ -37,7 +37,7 @@ pub(super) async fn du(call: &Call, name: &str, mut words: Words) -> ShellResult
             return Ok(());
         }
         for entry in location.list().await? {
-            let below = location.join(&entry.name)?;
+            let below = location.join(&entry)?;
             push(copies.sizes(&below).await?, below.shown());
         }
         Ok(())

@@ -167,7 +167,7 @@ impl Get {
         for entry in listed.entries {
             let local = local::join(&directory.local, &entry.name);
             if entry.is_directory() {
-                match directory.remote.join(&entry.name) {
+                match directory.remote.join_entry(&entry) {
                     Ok(remote) => batch
                         .directories
                         .push(Directory::new(local, remote, &entry)),
@@ -217,7 +217,7 @@ impl Way for Get {
 
     async fn transfer(&self, directory: &Directory, entry: Entry) {
         let local = local::join(&directory.local, &entry.name);
-        match directory.remote.join(&entry.name) {
+        match directory.remote.join_entry(&entry) {
             Ok(remote) => get_file::get(self, &local, &remote, entry).await,
             Err(refusal) => self.tally.failed(&local, &directory.remote, refusal),
         }

@@ -172,7 +172,13 @@ pub(crate) fn refusal(doing: &str, path: &Path, error: &io::Error) -> Refusal {
         ErrorKind::InvalidInput | ErrorKind::InvalidFilename => Code::Invalid,
         _ => Code::Corrupt, // EIO and similar errors come from the local disk, not from the cluster
     };
-    refuse(doing, path, code, error.to_string()).advice("Check the local file system")
+    let advice = match error.kind() {
+        ErrorKind::InvalidFilename => {
+            "Choose a shorter local path, or copy this directory separately"
+        }
+        _ => "Check the local file system",
+    };
+    refuse(doing, path, code, error.to_string()).advice(advice)
 }
 
 #[cfg(test)]

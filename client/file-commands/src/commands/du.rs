@@ -140,7 +140,7 @@ async fn sums(
                 }
                 reached => reached?,
             };
-            let (path, walked) = (reached.path(), reached.walked);
+            let (path, walked) = (reached.shared_path(), reached.walked);
             let holds = walked.entry.is_directory();
             let stored = match args.stored {
                 true => stored_bytes(&place, &walked.address, &walked.entry).await?,

@@ -291,7 +291,7 @@ impl Finder<'_> {
             false => fs.walk_deep_with_extents(&place.at, place.when, depth_max),
         };
         while let Some(reached) = walk.try_next().await? {
-            let (path, walked) = (reached.path(), reached.walked);
+            let (path, walked) = (reached.shared_path(), reached.walked);
             let names = path.split(|byte| *byte == b'/');
             if self.args.min_depth <= 1 || names.count() - base >= self.args.min_depth {
                 self.entry(&walked.entry, &place, &walked.address, &path)

@@ -46,18 +46,11 @@ async fn show(call: &Call, path: &OsString, recursive: bool) -> Outcome {
         return Ok(());
     }
     let place: ResolvedAddress = place.pinned(seen.lsn);
-    let walked = place.fs.walk(&place.at, place.when);
-    let mut walked = std::pin::pin!(walked);
-    while let Some(found) = walked.try_next().await? {
-        if found.entry.kind != Kind::Symlink {
-            block(
-                call,
-                &place,
-                &found.entry,
-                found.address.path(),
-                seen.lsn,
-                &names,
-            )?;
+    let mut walk = place.fs.walk_deep(&place.at, place.when, usize::MAX);
+    while let Some(reached) = walk.try_next().await? {
+        let (path, entry) = (reached.shared_path(), reached.walked.entry);
+        if entry.kind != Kind::Symlink {
+            block(call, &place, &entry, &path, seen.lsn, &names)?;
         }
     }
     Ok(())

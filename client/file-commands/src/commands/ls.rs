@@ -295,11 +295,11 @@ impl Lister<'_> {
         below: &mut Vec<ResolvedAddress>,
     ) -> Outcome {
         for entry in entries {
-            let path = address::join(directory.at.path(), &entry.name);
+            let path = address::join(&directory.typed.path, &entry.name);
             let item = self.item(directory, entry, &path, &entry.name);
             self.list.push(self.lsn, item)?;
             if self.args.recursive && entry.is_directory() {
-                below.push(directory.join(&entry.name)?);
+                below.push(directory.join_entry(entry)?);
             }
         }
         Ok(())

@@ -146,10 +146,10 @@ async fn set(call: &Call, path: &OsString, args: &Args, named: &Named) -> Outcom
 
 /// Changes everything below a directory. Returns the number of entries and the last LSN.
 async fn below(place: &ResolvedAddress, change: &v1::SetAcl) -> Outcome<(u64, u64)> {
-    let walked = place.fs.walk(&place.at, place.when);
-    let mut walked = std::pin::pin!(walked);
+    let mut walk = place.fs.walk_deep(&place.at, place.when, usize::MAX);
     let (mut entries, mut lsn) = (0, 0);
-    while let Some(found) = walked.try_next().await? {
+    while let Some(reached) = walk.try_next().await? {
+        let found = reached.walked;
         if found.entry.kind == Kind::Symlink {
             continue;
         }

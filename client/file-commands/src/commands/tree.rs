@@ -76,7 +76,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
 impl Drawing<'_> {
     fn line(&mut self, place: &ResolvedAddress, entry: &Entry, line: String) -> Outcome {
         self.usage.add(entry);
-        let path = place.at.path();
+        let path = &place.typed.path;
         let item = Item {
             json: entry::to_json(entry, path),
             name: place.typed.name_of(path),
@@ -112,8 +112,8 @@ impl Drawing<'_> {
                 } else {
                     ("├── ", "│   ")
                 };
-                let path = place.join(&entry.name)?;
-                let item = entry::item(&path, entry, path.at.path(), &entry.name, Detail::Names);
+                let path = place.join_entry(entry)?;
+                let item = entry::item(&path, entry, &path.typed.path, &entry.name, Detail::Names);
                 self.line(
                     &path,
                     entry,

@@ -45,7 +45,7 @@ impl Existing {
         let names = names.take_while(|name| !matches!(*name, b"" | b"." | b".."));
         let mut last = Address::in_tree(top.tree(), names.collect::<Vec<_>>().join(&b'/'))?;
         if !top.contains(&last) {
-            existing.push(top, b"", &entry);
+            existing.push(top.path(), b"", &entry);
             last = top.clone();
         }
         if entry.is_directory() {
@@ -70,10 +70,10 @@ impl Existing {
         Ok(std::mem::take(&mut self.ready))
     }
 
-    /// Adds the event of the entry with this name in `at`, or of `at` itself if the name is empty.
-    fn push(&mut self, at: &Address, name: &[u8], entry: &Entry) {
+    /// Adds the event of the entry with this name in the directory `at`, or of `at` itself if the name is empty.
+    fn push(&mut self, at: &[u8], name: &[u8], entry: &Entry) {
         let mut path = Vec::new();
-        for part in [at.path(), name].into_iter().filter(|it| !it.is_empty()) {
+        for part in [at, name].into_iter().filter(|it| !it.is_empty()) {
             path.push(b'/');
             path.extend_from_slice(part);
         }

@@ -97,7 +97,7 @@ impl Fs {
                     return Err(replaced(&directory.at));
                 }
                 removals.push(Box::pin(
-                    self.remove_part(directory.at.join(&entry.name)?, entry),
+                    self.remove_part(directory.at.join_entry(entry)?, entry),
                 ));
                 directory.after = entry.name.to_vec();
             }

@@ -167,7 +167,7 @@ async fn first_off_below(fs: &Fs, top: &Address) -> Result<Option<Threatened>, R
         last_parent = Some(walked.entry.parent);
         files.push(Threatened {
             at: walked.address.clone(),
-            path: reached.path().into(),
+            path: reached.shared_path(),
             is_directory: false,
             when: When::Head,
         });

@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use dfs_wire::{Code, Refusal};
 
+use super::whole_path;
 use crate::address::Address;
 use crate::entry::Entry;
 use crate::fs::Fs;
@@ -25,6 +26,8 @@ pub(crate) struct SortedWalk {
 
 struct Level {
     directory: Address,
+    /// The whole path. If it is too long, `directory` begins at an inode.
+    path: Bytes,
     entries: VecDeque<Entry>,
     /// The next listing begins after this name. `None`: the directory has no further entries.
     after: Option<Bytes>,
@@ -33,6 +36,7 @@ struct Level {
 impl Level {
     fn new(directory: Address, after: &[u8]) -> Level {
         Level {
+            path: directory.to_wire().path,
             directory,
             entries: VecDeque::new(),
             after: Some(Bytes::copy_from_slice(after)),
@@ -66,19 +70,22 @@ impl SortedWalk {
         self.levels.is_empty()
     }
 
-    /// Returns the next entry with its directory. The call can be dropped, or repeated after a refusal.
-    pub(crate) async fn next_entry(&mut self) -> Result<Option<(Address, Entry)>, Refusal> {
+    /// Returns the next entry with the path of its directory. The call can be dropped, or repeated after a refusal.
+    pub(crate) async fn next_entry(&mut self) -> Result<Option<(Bytes, Entry)>, Refusal> {
         while let Some(level) = self.levels.last_mut() {
-            let directory = level.directory.clone();
+            let (directory, path) = (level.directory.clone(), level.path.clone());
             if let Some(entry) = level.entries.front() {
                 let has_entries = entry.is_directory() && entry.children > 0;
-                let below = has_entries.then(|| directory.join(&entry.name));
-                let below = below.transpose()?;
+                let below = has_entries.then(|| directory.join_entry(entry));
+                let below = below.transpose()?.map(|at| Level {
+                    path: whole_path(&path, entry.name.clone()),
+                    ..Level::new(at, b"")
+                });
                 let entry = level.entries.pop_front().expect("it has a first one");
-                self.levels.extend(below.map(|it| Level::new(it, b"")));
-                return Ok(Some((directory, entry)));
+                self.levels.extend(below);
+                return Ok(Some((path, entry)));
             } else if let Some(after) = level.after.clone() {
-                let listed = self.list(directory, &after).await?;
+                let listed = self.list(directory, path, &after).await?;
                 self.levels.pop();
                 self.levels.extend(listed);
             } else {
@@ -90,11 +97,19 @@ impl SortedWalk {
 
     /// Returns `None` for a directory that the user may not list. The path at which the walk began may also lead to
     /// a file, or to nothing.
-    async fn list(&self, directory: Address, after: &[u8]) -> Result<Option<Level>, Refusal> {
+    async fn list(
+        &self,
+        directory: Address,
+        path: Bytes,
+        after: &[u8],
+    ) -> Result<Option<Level>, Refusal> {
         let (fs, when) = (&self.fs, self.when);
         let listed = fs.list_itself(&directory, when, after, LISTED_ENTRIES);
         let page = match listed.await {
-            Err(refusal) if is_absent(&refusal) => return Ok(None),
+            // A directory that is named by its inode exists, but may be too deep for the cluster to find.
+            Err(refusal) if is_absent(&refusal) && self.top.contains(&directory) => {
+                return Ok(None);
+            }
             Err(refusal) if refusal.code() == Code::Denied && directory != self.top => {
                 // Credentials that have expired must not look like a closed directory.
                 Box::pin(fs.list_itself(&self.top, when, b"", 1)).await?;
@@ -105,6 +120,7 @@ impl SortedWalk {
         let last = page.entries.last().filter(|_| page.more);
         Ok(Some(Level {
             directory,
+            path,
             after: last.map(|entry| entry.name.clone()),
             entries: page.entries.into(),
         }))

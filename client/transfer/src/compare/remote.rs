@@ -5,6 +5,7 @@ use bytes::Bytes;
 use dfs_env::Env;
 use dfs_fs::{Address, Entry, Fs, When};
 use dfs_wire::Refusal;
+use dfs_wire::limits::PATH_BYTES_MAX;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::node::{Node, Unfinished, below};
@@ -75,9 +76,17 @@ impl Tree for Remote {
 impl Remote {
     fn node(&self, above: &[u8], entry: &Entry) -> Node {
         let path = below(above, &entry.name);
-        match Keep::all(&self.keep, &path, entry.is_directory()) {
-            true => Node::of_entry(path, entry, self.lsn),
-            false => Node::left_out(path),
+        if !Keep::all(&self.keep, &path, entry.is_directory()) {
+            return Node::left_out(path);
         }
+        // A rename can make a path too long for an address. The sum avoids a join for all other entries.
+        if self.at.path().len() + path.len() >= PATH_BYTES_MAX
+            && let Err(refusal) = self.at.join(&path)
+        {
+            let whole = below(self.at.path(), &path);
+            let what = format!("cannot compare /{}", String::from_utf8_lossy(&whole));
+            return Node::unreadable(path, refusal.naming(what));
+        }
+        Node::of_entry(path, entry, self.lsn)
     }
 }

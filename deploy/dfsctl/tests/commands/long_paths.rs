@@ -2,7 +2,7 @@
 use crate::system::System;
 
 #[test]
-fn such_a_tree_can_be_searched_measured_and_removed() {
+fn such_a_tree_can_be_searched_changed_copied_and_removed() {
     let system = System::up();
     let chain = vec!["n".repeat(250); 9].join("/");
     let (join, deep) = (format!("mv /e /d/{chain}/e"), format!("/d/{chain}/e"));
@@ -30,9 +30,53 @@ fn such_a_tree_can_be_searched_measured_and_removed() {
         "20000  20000  /d\n"
     );
 
+    system.steps("put f /d/z");
+    check_lists_and_changes(&system, found.trim());
+    check_copies(&system, &deep, &chain);
+
     let said = system.refused(2, ["cat", found.trim()]);
     assert!(said.contains("move a directory above it"), "{said}");
     let read = system.steps(&format!("mv {deep} /e; cat /e/{chain}/f"));
     assert!(read == bytes);
     system.steps(&format!("{join}; rm -r /d --dry-run; rm -r /d"));
+}
+
+fn check_lists_and_changes(system: &System, file: &str) {
+    system.steps("feed consumer create /d c --from-snapshot");
+    for line in [
+        "ls -R /d -o name",
+        "tree /d -o name",
+        "getfacl -R /d -o name",
+        "hdfs dfs -ls -R /d",
+        "hdfs dfs -find /d",
+        "hdfs dfs -getfacl -R /d",
+        "feed tail --consumer c -o jsonl",
+    ] {
+        let printed = system.ok(line.split(' '));
+        assert!(printed.contains(file) && printed.contains("/d/z"), "{line}");
+    }
+    system.steps("chmod -R 750 /d; setfacl -R -m u:7777:r-x /d");
+    system.ok("hdfs dfs -setfacl -R -m user:7778:r-x /d".split(' '));
+    let acls = system.steps("getfacl -R /d");
+    let (_, acl) = acls.split_once(file).expect("it is listed");
+    let acl = acl.split("# file").next().unwrap_or_default();
+    for entry in ["user::rwx", "user:7777:r-x", "user:7778:r-x"] {
+        assert!(acl.contains(entry), "{acl}");
+    }
+}
+
+fn check_copies(system: &System, deep: &str, chain: &str) {
+    // Below a short target, the paths fit again.
+    system.steps(&format!("cp {deep} /short; get {deep} short"));
+    let bytes = system.steps(&format!("cat /short/{chain}/f"));
+    let local = std::fs::read(system.path(&format!("short/{chain}/f")));
+    assert!(bytes.len() == 20_000 && local.expect("it is there") == bytes.as_bytes());
+    let first = format!("{deep}/{}", &chain[..8 * 251 - 1]);
+    for (verb, target) in [("cp", "/c"), ("sync", "/s")] {
+        let ended = system.run([verb, "/d", target]);
+        assert_eq!(ended.code, 9, "{}", ended.stderr);
+        assert_eq!(ended.stderr.matches("error: ").count(), 1, "{verb}");
+        assert!(ended.stderr.contains(&first), "{}", ended.stderr);
+        assert!(system.steps(&format!("cat {target}/z")) == bytes);
+    }
 }

@@ -31,7 +31,7 @@ pub(super) async fn add(fs: &Fs, tree: u64, lsn: u64, steps: &mut [Step]) -> Res
     while !wanted.is_empty()
         && let Some(reached) = walk.try_next().await?
     {
-        let path = Bytes::from([b"/", &reached.path()[..]].concat());
+        let path = Bytes::from([b"/", &reached.shared_path()[..]].concat());
         let found = reached.walked;
         if !new.contains(&path)
             && let Some(index) = wanted.remove(&found.entry.inode)
@@ -67,7 +67,7 @@ pub(super) async fn only_in_main(fs: &Fs, steps: &[Step]) -> Result<BTreeMap<u64
         let entry = &reached.walked.entry;
         let (parent, name) = (entry.parent, entry.name.clone());
         if !with_steps.contains(&Slot { parent, name }) && wanted.remove(&entry.inode) {
-            let path = Bytes::from([b"/", &reached.path()[..]].concat());
+            let path = Bytes::from([b"/", &reached.shared_path()[..]].concat());
             paths.insert(entry.inode, path);
         }
     }
