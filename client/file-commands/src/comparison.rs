@@ -39,12 +39,9 @@ impl Comparison {
             checksum: options.checksum,
             keep: options.keep,
         };
-        let mut pairs = compare(env, to.clone(), from.clone(), comparing);
-        if !options.checksum {
-            pairs = confirm_by_bytes(pairs, to.clone(), from);
-        }
+        let pairs = compare(env, to.clone(), from.clone(), comparing);
         Comparison {
-            pairs,
+            pairs: confirm_by_bytes(pairs, to.clone(), from),
             skipped: None,
             obstacles: Some(Obstacles::at(to, options.delete)),
             deletes: options.delete,

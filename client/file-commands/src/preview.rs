@@ -7,8 +7,10 @@ use dfs_cli::quote;
 use dfs_cli::wrote::Wrote;
 use dfs_cli::{Call, ResolvedAddress};
 use dfs_fs::Kind;
-use dfs_transfer::compare::{CompareOptions, Node, Pair, Side, compare, is_below};
-use dfs_transfer::{Skip, Specials, are_equal};
+use dfs_transfer::compare::{
+    CompareOptions, Node, Pair, Side, compare, confirm_by_bytes, is_below,
+};
+use dfs_transfer::{Skip, Specials};
 use futures::TryStreamExt;
 use serde_json::json;
 
@@ -93,19 +95,9 @@ async fn differing(call: &Call, from: Side, to: Side, skip: Skip) -> Outcome<Pre
     };
     let replaces_links = matches!(to, Side::Local(_));
     let (mut found, mut done_below) = (Preview::default(), None);
-    let mut pairs = compare(&call.env, from.clone(), to.clone(), options);
-    while let Some(mut pair) = pairs.try_next().await? {
-        let is_single =
-            pair.path.is_empty() && pair.left.as_ref().is_some_and(|it| it.kind == Kind::File);
-        if is_single
-            && skip == Skip::SameChecksum
-            && pair.is_equal()
-            && pair.changes.mtime
-            && let (Side::Local(path), Side::Remote(fs, at, when))
-            | (Side::Remote(fs, at, when), Side::Local(path)) = (&from, &to)
-        {
-            pair.changes.content = !are_equal(fs, at, *when, path).await;
-        }
+    let pairs = compare(&call.env, from.clone(), to.clone(), options);
+    let mut pairs = confirm_by_bytes(pairs, from, to);
+    while let Some(pair) = pairs.try_next().await? {
         let Some(node) = pair
             .left
             .as_ref()

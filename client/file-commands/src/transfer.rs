@@ -39,7 +39,7 @@ pub(crate) struct Tuning {
 enum SkipWhen {
     /// Skip files with the same size and modification time
     Time,
-    /// Skip files with the same size and checksum; this reads all local files, but a stored one only if it is transferred alone and has another time
+    /// Skip files with the same size and checksum; this reads all local files, but a stored one only if it has another time
     Checksum,
     /// Copy all files
     Never,

@@ -141,13 +141,8 @@ pub(crate) fn compare_for_sync(
     options: CompareOptions,
     opened: Arc<Opened>,
 ) -> BoxStream<'static, Result<Pair, Refusal>> {
-    let checksum = options.checksum;
     let pairs = pairs(env, left.clone(), right.clone(), options, Some(opened));
-    if checksum {
-        pairs
-    } else {
-        confirm_by_bytes(pairs, left, right)
-    }
+    confirm_by_bytes(pairs, left, right)
 }
 
 fn pairs(

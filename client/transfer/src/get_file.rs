@@ -13,8 +13,9 @@ use futures::TryStreamExt;
 use super::get::{Get, bytes_of};
 use super::get_target::{Got, Target, Written, name};
 use super::progress::{Moved, add};
+use super::same_bytes::are_equal;
 use super::unfinished::unfinished;
-use super::{extended, get_large};
+use super::{Skip, contents, extended, get_large, local};
 
 pub(super) async fn get(get: &Get, path: &Path, remote: &Address, entry: Entry) {
     let progress = &get.tally.progress;
@@ -58,6 +59,7 @@ async fn once(
         let whole = get.fs.stat_with_content(remote, get.when).await?.value;
         return Box::pin(once(get, path, remote, &whole, moved)).await;
     }
+    let skip = skip_for(get, path, remote, entry).await;
     let target = Target {
         unfinished: unfinished(path),
         begun: AtomicBool::new(false),
@@ -67,7 +69,7 @@ async fn once(
             capabilities: Vec::new(),
             ..entry.clone()
         },
-        skip: get.options.skip,
+        skip,
         create_only: get.options.create_only,
         resumes: AtomicBool::new(entry.size > get.options.piece_bytes),
         keep_attr: get.options.keep_attr,
@@ -86,6 +88,27 @@ async fn once(
         return Ok(got);
     }
     get_large::get(get, remote, entry, &target, moved).await
+}
+
+/// Returns `Nothing` if a local file with another time has other bytes, which its checksum may not show.
+async fn skip_for(get: &Get, path: &Path, remote: &Address, entry: &Entry) -> Skip {
+    if entry.is_file() && get.options.skip == Skip::SameChecksum {
+        let (looked, size, mtime_ns) = (path.to_owned(), entry.size, entry.mtime_ns);
+        let checksum_in_doubt = move || {
+            let found = local::look(&looked).ok()?;
+            let is_in_doubt =
+                (found.kind, found.size) == (Kind::File, size) && !found.has_time(mtime_ns);
+            is_in_doubt.then(|| contents::checksum(&looked).ok())
+        };
+        // Another checksum saves the download for the comparison.
+        if let Some(crc32c) = get.fs.env().blocking(checksum_in_doubt).await
+            && !(crc32c == Some(entry.crc32c)
+                && Box::pin(are_equal(&get.fs, remote, get.when, path)).await)
+        {
+            return Skip::Nothing;
+        }
+    }
+    get.options.skip
 }
 
 /// Gets the file in one step on a thread that may block.

@@ -15,11 +15,10 @@ use super::get::{Get, attr_of, bytes_of};
 use super::listing::{self, Listed};
 use super::opened::For;
 use super::progress::{Progress, Summary, add};
-use super::same_bytes::are_equal;
 use super::schedule::{self, Batch, Way};
 use super::special::Special;
 use super::tally::Tally;
-use super::{Skip, TransferOptions, durable, extended, get_file, local, unfinished};
+use super::{TransferOptions, durable, extended, get_file, local, unfinished};
 
 /// The number of entries in one page, with contents: at most 128 × 64 KiB, which is half of the limit for a message.
 const PAGE_ENTRIES: u32 = 128;
@@ -39,7 +38,7 @@ pub(crate) async fn get(
     remote: &Address,
     when: When,
     local: &Path,
-    mut options: TransferOptions,
+    options: TransferOptions,
     progress: Arc<Progress>,
 ) -> Result<Summary, Refusal> {
     let moment = fs.resolve(when).await?;
@@ -48,18 +47,6 @@ pub(crate) async fn get(
     if Special::of_entry(&root).is_some() {
         let why = format!("it is a {}, which has no contents to get", root.kind_name());
         return Err(Refusal::new(Code::WrongKind, remote.to_string(), why).at(root.lsn));
-    }
-    if root.is_file() && options.skip == Skip::SameChecksum {
-        let path = local.to_owned();
-        let found = fs.env().blocking(move || local::look(&path)).await;
-        let found = found
-            .ok()
-            .filter(|it| (it.kind, it.size) == (root.kind, root.size));
-        if found.is_some_and(|it| !it.has_time(root.mtime_ns))
-            && !are_equal(fs, remote, moment.when(), local).await
-        {
-            options.skip = Skip::Nothing;
-        }
     }
     let get = Arc::new(Get::new(fs, options, progress, moment.when()));
     if root.is_directory() {

@@ -97,8 +97,7 @@ pub enum Skip {
     /// Same size and same mtime, with the precision that the local file system keeps. If this is so coarse that it
     /// can hide a change, the checksum decides.
     SameSizeAndTime,
-    /// Same size and same checksum. Local files are read for this. If a single file is transferred and the times differ,
-    /// its bytes are compared too.
+    /// Same size and same checksum. Local files are read for this. If the times differ, the bytes are compared too.
     SameChecksum,
 }
 

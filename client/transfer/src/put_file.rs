@@ -123,8 +123,7 @@ async fn is_same(
         Kind::Symlink => is_same_link(put, local, there).await?,
         _ => {
             is_same_file(put, local, found, there).await?
-                && (put.alone
-                    || put.options.skip != Skip::SameChecksum
+                && (put.options.skip != Skip::SameChecksum
                     || found.has_time(there.mtime_ns)
                     || are_equal(&put.fs, remote, When::Head, local).await)
                 && !(put.lost.may_have(there) && put.lost.has(&put.fs, remote, When::Head).await?)

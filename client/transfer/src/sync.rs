@@ -32,7 +32,7 @@ const TREES_MAX: usize = 8;
 #[derive(Clone, Debug, Default)]
 pub struct SyncOptions {
     pub transfer: TransferOptions,
-    /// Compares files of the same size by checksum instead of mtime.
+    /// Compares files of the same size by checksum instead of mtime. If only the mtime differs, compares their bytes.
     pub checksum: bool,
     /// Removes entries that exist only at the target, and entries of another kind than at the source.
     /// The versions and uploads of a bucket are removed only with the bucket.

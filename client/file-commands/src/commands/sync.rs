@@ -28,7 +28,7 @@ SRC and DST are addresses, which begin with / or with a name and :/, or local pa
         local path that begins with /. At least one of them must be an address. If SRC is a symlink, only the link is copied.
 
 Only files with another size or time are copied, so the command can be repeated, also after an interruption. \
-        --checksum misses changes in files whose pages end with their own CRC32C. \
+        If size and time are the same, even --checksum misses changes in files whose pages end with their own CRC32C. \
         Within a cluster files are copied by reference and need no further space, also with --ec and --compress. Pipes, sockets and devices \
         are not copied, but --delete removes those that only DST has. Excluded entries are neither copied nor removed. --dry-run prints the differences in \
         the form of dfsctl diff, and fails for entries that the sync would refuse to replace.
@@ -50,7 +50,7 @@ pub struct Args {
     /// Remove entries from DST that SRC does not have, or that have another type; asks if there are more than 1,000
     #[arg(long)]
     delete: bool,
-    /// Compare checksums instead of times; this reads all local files, but not the stored ones
+    /// Compare checksums instead of times; this reads all local files, but a stored one only if it has another time
     #[arg(short, long)]
     checksum: bool,
     /// Also copy extended attributes (user.*) and ACLs; this takes a request for each entry

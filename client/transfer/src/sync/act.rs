@@ -84,7 +84,7 @@ impl Act {
         progress: Arc<Progress>,
     ) -> Result<Act, Refusal> {
         let skip = match options.checksum {
-            true => Skip::SameChecksum,
+            true => Skip::Nothing, // the comparison has read the files already
             false => Skip::SameSizeAndTime,
         };
         let transfer = TransferOptions {

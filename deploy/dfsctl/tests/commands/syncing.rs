@@ -95,7 +95,7 @@ fn a_merge_of_hdfs_separates_the_names_of_a_linked_file() {
 #[test]
 fn versions_with_equal_checksums_are_transferred() {
     let system = System::up();
-    let [_, second] = [1, 2].map(|version: u8| {
+    let [first, second] = [1, 2].map(|version: u8| {
         let mut bytes = vec![version; 100_000];
         bytes.extend(dfs_wire::crc32c::crc32c(&bytes).to_le_bytes());
         let file = std::fs::File::open(system.write(&format!("v{version}"), &bytes));
@@ -126,5 +126,21 @@ fn versions_with_equal_checksums_are_transferred() {
                 .contains("1 unchanged"),
             "{line}"
         );
+    }
+    system.steps("put v2 /new/f; get /new new");
+    for line in [
+        "sync --checksum /new /old",
+        "sync --checksum new /old",
+        "put --skip checksum new /old",
+        "sync --checksum /new old",
+        "get --skip checksum /new old",
+    ] {
+        system.write("old/f", &first);
+        system.steps(&format!("put old/f /old/f; {line}"));
+        let bytes = match line.ends_with("/old") {
+            true => system.run(["cat", "/old/f"]).stdout,
+            false => std::fs::read(system.path("old/f")).expect("it is there"),
+        };
+        assert!(bytes == second, "{line}");
     }
 }
