@@ -12,7 +12,7 @@ use dfs_wire::{Code, Refusal, v1};
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::safeguard::{Safeguard, Threatened};
-use crate::address::Address;
+use crate::address::{Address, MAIN_TREE};
 use crate::entry::{Committed, Entry, Kind, Page};
 use crate::fs::Fs;
 use crate::when::When;
@@ -38,7 +38,8 @@ pub enum RestoreChange {
     /// It did not exist then. A directory is removed with everything below it.
     Removed,
     /// The user may not restore it, its contents were not kept, or it was changed during the restore. If its path is too
-    /// long for an address, the code is `Invalid`, and the step has the address of its directory.
+    /// long for an address, the code is `Invalid`, and the step has the address of its directory. A quota that
+    /// cannot be set again is such a step too.
     Skipped(Refusal),
 }
 
@@ -114,6 +115,8 @@ enum Task {
         paths: Paths,
         is_reported: bool,
     },
+    /// Gives a directory that was made again the quota of the earlier one. It comes last, so that it refuses no entry.
+    Quota(Paths),
 }
 
 /// The result of one task, or of one pair.
@@ -199,6 +202,11 @@ impl Restore {
             Some(Task::List(paths, after)) => or_skipped(work.list(&paths, &after).await, &paths)?,
             Some(Task::Finish { paths, is_reported }) => {
                 or_skipped(work.finish(&paths, is_reported).await, &paths)?
+            }
+            // It neither releases a file nor leaves one behind, so the safeguard does not count it.
+            Some(Task::Quota(paths)) => {
+                let progress = or_skipped(Box::pin(work.quota(&paths)).await, &paths)?;
+                return Ok(Some(progress.steps));
             }
         };
         for step in &progress.steps {
@@ -336,8 +344,16 @@ impl Restoring {
         }
         if past.is_directory() {
             progress.tasks.push(Task::List(paths.clone(), Bytes::new()));
-            let (paths, is_reported) = (paths.clone(), done.is_some());
-            progress.tasks.push(Task::Finish { paths, is_reported });
+            progress.tasks.push(Task::Finish {
+                paths: paths.clone(),
+                is_reported: done.is_some(),
+            });
+            // An existing directory gets no quota, because that could refuse the undo of this restore.
+            let is_new = present.is_none() && done.is_some_and(|it| it.inode != past.inode);
+            let is_in_place = paths.from == paths.to && paths.to.tree() == MAIN_TREE;
+            if is_new && is_in_place && !self.only_missing {
+                progress.tasks.push(Task::Quota(paths.clone()));
+            }
         }
         Ok(progress)
     }
@@ -351,6 +367,17 @@ impl Restoring {
             progress.note(paths, RestoreChange::Restored, done.lsn);
         }
         Ok(progress)
+    }
+
+    /// Returns no step, because the directory has one already.
+    async fn quota(&self, paths: &Paths) -> Result<Progress, Refusal> {
+        let Some(quota) = self.fs.own_quota(&paths.from, When::Lsn(self.lsn)).await? else {
+            return Ok(Progress::default());
+        };
+        match Box::pin(self.fs.set_quota(&paths.to, quota)).await {
+            Err(it) if it.code() == Code::Denied => Err(without_quota(it, &paths.to, quota)),
+            done => done.map(|_| Progress::default()),
+        }
     }
 
     async fn list(&self, paths: &Paths, after: &[u8]) -> Result<Progress, Refusal> {
@@ -418,6 +445,17 @@ fn too_long(directory: &Address, name: &[u8], past: Option<&Entry>) -> Refusal {
         None => "It did not exist then. Move its directory to a shorter path, and remove it there",
     };
     Refusal::new(Code::Invalid, what, why).advice(advice)
+}
+
+fn without_quota(refusal: Refusal, directory: &Address, quota: v1::QuotaChange) -> Refusal {
+    let bytes = quota.bytes_max.map(|most| format!(" --bytes {most}"));
+    let entries = quota.entries_max.map(|most| format!(" --entries {most}"));
+    let limits: String = bytes.into_iter().chain(entries).collect();
+    refusal
+        .naming(format!("cannot restore the quota of {directory}"))
+        .advice(format!(
+            "A user with the role operate can set it: dfsctl quota set PATH{limits}"
+        ))
 }
 
 /// Returns whether a directory gives others no more permissions than it did, while its owner can still list it.

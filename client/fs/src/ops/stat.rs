@@ -145,11 +145,35 @@ impl Fs {
         &self,
         at: &Address,
     ) -> Result<Seen<Vec<v1::RuledDirectory>>, Refusal> {
+        self.ruled_at(at, When::Head).await
+    }
+
+    /// Returns the present limits of the directory that had this path at `when`. A removed one has them until it is collected.
+    pub(super) async fn own_quota(
+        &self,
+        at: &Address,
+        when: When,
+    ) -> Result<Option<v1::QuotaChange>, Refusal> {
+        let ruled = Box::pin(self.ruled_at(at, when)).await?.value;
+        let own = ruled.into_iter().find(|it| it.above == 0);
+        let rules = own.and_then(|it| it.rules).unwrap_or_default();
+        let quota = v1::QuotaChange {
+            bytes_max: rules.bytes_max,
+            entries_max: rules.entries_max,
+        };
+        Ok((quota != v1::QuotaChange::default()).then_some(quota))
+    }
+
+    async fn ruled_at(
+        &self,
+        at: &Address,
+        when: When,
+    ) -> Result<Seen<Vec<v1::RuledDirectory>>, Refusal> {
         let wanted = Wanted {
             rules: true,
             ..Wanted::default()
         };
-        let seen = self.stat_with(at, When::Head, wanted).await?;
+        let seen = self.stat_with(at, when, wanted).await?;
         Ok(seen.map(|answered| answered.ruled.unwrap_or_default().directories))
     }
 

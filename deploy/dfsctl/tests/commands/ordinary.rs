@@ -363,4 +363,17 @@ fn an_owner_restores_a_directory_without_history() {
     alice.system.steps("quota set /home/q --bytes 8");
     alice.ok(&format!("restore /home/q --at {fitting}"));
     assert_eq!(alice.ok("cat /home/q/a/f"), "kept");
+
+    // A renamed directory is made again, and only an operator can give it its quota.
+    alice.system.steps("quota set /home/q/a --bytes 5");
+    let restore = format!("restore /home/q --at {}", lsn(&alice.ok("mkdir /home/q/c")));
+    alice.ok("mv /home/q/a /home/q/z");
+    let refused = alice.run(&restore);
+    assert_eq!(refused.code, 5, "{refused:?}");
+    assert!(refused.stderr.contains("PATH --bytes 5"), "{refused:?}");
+    assert_eq!(alice.ok("cat /home/q/a/f"), "kept");
+    alice.ok("mv /home/q/a /home/q/y");
+    alice.system.steps(&restore);
+    let quota = alice.system.steps("quota get /home/q/a");
+    assert!(quota.contains("4 B of 5 B"), "{quota}");
 }
