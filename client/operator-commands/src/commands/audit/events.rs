@@ -100,10 +100,7 @@ pub(super) async fn show(call: &Call, query: &Query, kind: AuditKind) -> Outcome
         AuditKind::Read => Rows::new(call, query, "ReadList", &COLUMNS[..3]),
         AuditKind::Cluster => Rows::new(call, query, "ClusterEventList", &COLUMNS[..3]),
     };
-    let names = match kind {
-        AuditKind::Read => Names::read(call, &cluster.fs, query).await?,
-        AuditKind::Refused | AuditKind::Cluster => Names::default(),
-    };
+    let mut names = Names::new(call, &cluster.fs, query);
     let (mut paths, mut more) = (ReadPaths::default(), false);
     while let Some((source, mut event)) = take_oldest(&mut sources) {
         Box::pin(source.fill(call, &cluster)).await;
@@ -121,7 +118,14 @@ pub(super) async fn show(call: &Call, query: &Query, kind: AuditKind) -> Outcome
         if more {
             break;
         }
-        rows.push(event.lsn, item(&source.address, &event, kind, &names))?;
+        let name = match kind {
+            AuditKind::Read => {
+                let path = event.object.as_bytes().strip_prefix(b"/");
+                names.of(event.tree, path, event.lsn).await?
+            }
+            AuditKind::Refused | AuditKind::Cluster => event.object.clone().into_bytes(),
+        };
+        rows.push(event.lsn, item(&source.address, &event, kind, name))?;
     }
     rows.end(0, more)?;
     if more {
@@ -251,7 +255,7 @@ impl ReadPaths {
     }
 }
 
-fn item(process: &str, event: &AuditEvent, kind: AuditKind, names: &Names) -> Item {
+fn item(process: &str, event: &AuditEvent, kind: AuditKind, name: Vec<u8>) -> Item {
     let doer = Doer::of_event(event);
     let (mut json, mut cells) = (doer.fields(), doer.cells());
     json["process"] = process.into();
@@ -264,11 +268,6 @@ fn item(process: &str, event: &AuditEvent, kind: AuditKind, names: &Names) -> It
         json["why"] = event.why.as_str().into();
         cells.push(cell(&event.why));
     }
-    let path = event.object.as_bytes().strip_prefix(b"/");
-    let name = match kind {
-        AuditKind::Read => names.of(event.tree, path, event.lsn),
-        AuditKind::Refused | AuditKind::Cluster => event.object.clone().into_bytes(),
-    };
     Item { json, name, cells }
 }
 

@@ -31,7 +31,7 @@ pub(super) async fn show(call: &Call, query: &Query) -> Outcome {
     let mut finder = Finder {
         fs: &cluster.fs,
         query,
-        names: Names::read(call, &cluster.fs, query).await?,
+        names: Names::new(call, &cluster.fs, query),
         directories: Directories::default(),
         without_path: 0,
     };
@@ -116,7 +116,7 @@ async fn last_at(fs: &Fs, moment: Moment, last: u64) -> Outcome<u64> {
 struct Finder<'a> {
     fs: &'a Fs,
     query: &'a Query,
-    names: Names,
+    names: Names<'a>,
     directories: Directories,
     /// The number of changes of which nobody can say whether they are below the path of the query.
     without_path: u64,
@@ -149,7 +149,9 @@ impl Finder<'_> {
                 let to = self.path(change.to.as_ref(), placed).await?;
                 let found = Found { change, at, to };
                 if self.is_selected(&found) {
-                    items.push(item(placed, &found, &self.names));
+                    let whole = found.at.as_ref().and_then(Path::whole);
+                    let name = self.names.of(tree, whole, placed.lsn).await?;
+                    items.push(item(placed, &found, name));
                 }
             }
             if let Some(kind) = &mutation.kind {
@@ -185,7 +187,7 @@ impl Finder<'_> {
     }
 }
 
-fn item(placed: &Placed, found: &Found, names: &Names) -> Item {
+fn item(placed: &Placed, found: &Found, name: Vec<u8>) -> Item {
     let Found { change, at, to } = found;
     let doer = Doer::of_record(&placed.record, placed.log_time_us);
     let mut json = doer.fields();
@@ -215,7 +217,5 @@ fn item(placed: &Placed, found: &Found, names: &Names) -> Item {
     cells.extend([placed.lsn.to_string(), change.action.to_owned()]);
     cells.extend([paths.join(" -> "), detail]);
     cells.push(operation.unwrap_or_else(|| "-".into()));
-    let whole = at.as_ref().and_then(Path::whole);
-    let name = names.of(placed.record.tree(), whole, placed.lsn);
     Item { json, name, cells }
 }
