@@ -1,4 +1,6 @@
 //! Names and bounds of objects, on which gateways and materializers agree (FOLD-O rules).
+pub mod names;
+
 use crate::v1;
 
 /// The attribute that contains a [`v1::ObjectInfo`].

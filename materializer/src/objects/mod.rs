@@ -1,11 +1,9 @@
 //! Objects: the keys of a bucket as entries below its directory (FOLD-O rules). `plan/ops/object` changes them.
 //!
-//! - `names`: the path of a key, and its names in the hidden directory
 //! - `bucket`: finds the versions and uploads of a key, for plans and for reads
 //! - `reads`: answers requests; `listing`: merges directories into the order of keys
 mod bucket;
 mod listing;
-pub(crate) mod names;
 mod reads;
 
 #[cfg(test)]
@@ -22,6 +20,7 @@ mod model_tests;
 pub(crate) mod tests;
 
 pub(crate) use bucket::{Bucket, Entries, Spot, Version};
+pub(crate) use dfs_wire::objects::names;
 pub(crate) use reads::{read, read_by, reads_few_rows};
 
 use crate::state::totals::{info_in, lock_in};

@@ -1,7 +1,7 @@
 //! Turns keys into names of entries and back (FOLD-O1). These names are stored, so they must never change.
+use super::{HIDDEN, UPLOADS};
+use crate::limits::NAME_BYTES_MAX;
 use bytes::Bytes;
-use dfs_wire::limits::NAME_BYTES_MAX;
-use dfs_wire::objects::{HIDDEN, UPLOADS};
 
 /// A name in the hidden directory ends with the character that makes it at least this long.
 const CHUNK_BYTES: usize = 192;
@@ -16,7 +16,7 @@ const MORE: u8 = b'+';
 
 /// A directory in the hidden directory of a bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Area {
+pub enum Area {
     /// Current objects that cannot be at their path.
     Keys,
     /// Earlier versions, and delete markers.
@@ -25,7 +25,7 @@ pub(crate) enum Area {
 }
 
 impl Area {
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Area::Keys => "keys",
             Area::Versions => "versions",
@@ -35,18 +35,18 @@ impl Area {
 }
 
 /// A key as a path below its bucket.
-pub(crate) struct KeyPath<'a> {
-    pub(crate) key: &'a str,
+pub struct KeyPath<'a> {
+    pub key: &'a str,
     /// The names before the last one, as far as they are valid.
-    pub(crate) directories: Vec<&'a str>,
+    pub directories: Vec<&'a str>,
     /// The last name, if all names are valid.
-    pub(crate) name: Option<&'a str>,
+    pub name: Option<&'a str>,
     /// The key ends with a slash.
-    pub(crate) is_directory: bool,
+    pub is_directory: bool,
 }
 
 impl<'a> KeyPath<'a> {
-    pub(crate) fn of(key: &'a str) -> KeyPath<'a> {
+    pub fn of(key: &'a str) -> KeyPath<'a> {
         let stem = key.strip_suffix('/');
         let mut names: Vec<&str> = stem.unwrap_or(key).split('/').collect();
         let is_valid = |name: &&&str| {
@@ -71,15 +71,15 @@ impl<'a> KeyPath<'a> {
 }
 
 /// A key as a path in the hidden directory.
-pub(crate) struct HiddenPath {
+pub struct HiddenPath {
     /// The directories from the bucket on.
-    pub(crate) directories: Vec<Bytes>,
+    pub directories: Vec<Bytes>,
     /// The last name, without its ending.
-    pub(crate) stem: Vec<u8>,
+    pub stem: Vec<u8>,
 }
 
 impl HiddenPath {
-    pub(crate) fn of(area: Area, key: &str) -> HiddenPath {
+    pub fn of(area: Area, key: &str) -> HiddenPath {
         let mut directories = vec![Bytes::from(HIDDEN), Bytes::from(area.name())];
         let (mut stem, mut rest) = first_stem(key.as_bytes());
         while !rest.is_empty() {
@@ -92,7 +92,7 @@ impl HiddenPath {
 
 /// Says what a name in the hidden directory stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ending {
+pub enum Ending {
     /// The key itself.
     Plain,
     /// A version or an upload, with its place among those of the key.
@@ -103,7 +103,7 @@ pub(crate) enum Ending {
 
 impl Ending {
     /// Newer versions have greater numbers, and come first. The version "null" is 0.
-    pub(crate) fn of_version(version: u64) -> Ending {
+    pub fn of_version(version: u64) -> Ending {
         match version {
             0 => Ending::Null,
             version => Ending::Order(!version),
@@ -111,7 +111,7 @@ impl Ending {
     }
 
     /// Returns the whole name.
-    pub(crate) fn after(self, stem: &[u8]) -> Bytes {
+    pub fn after(self, stem: &[u8]) -> Bytes {
         let name = match self {
             Ending::Plain => stem.to_vec(),
             Ending::Order(order) => {
@@ -125,20 +125,20 @@ impl Ending {
 }
 
 /// Returns the range of the names of all versions with this stem: [from, to).
-pub(crate) fn numbered(stem: &[u8]) -> [Vec<u8>; 2] {
+pub fn numbered(stem: &[u8]) -> [Vec<u8>; 2] {
     [NUMBERED, NUMBERED + 1].map(|byte| [stem, &[byte]].concat())
 }
 
 /// The file in the directory of an upload that collects the extents of its parts. It is no number, so it is no part.
-pub(crate) const JOINED: &[u8] = b"joined";
+pub const JOINED: &[u8] = b"joined";
 
 /// Returns the name of a part in the directory of its upload.
-pub(crate) fn part(number: u32) -> Bytes {
+pub fn part(number: u32) -> Bytes {
     format!("{number:05}").into()
 }
 
 /// Encodes the beginning of a key. Returns it, and the bytes that belong into further names.
-pub(crate) fn first_stem(key: &[u8]) -> (Vec<u8>, &[u8]) {
+pub fn first_stem(key: &[u8]) -> (Vec<u8>, &[u8]) {
     let mut stem = Vec::with_capacity(key.len().min(CHUNK_BYTES));
     for (index, byte) in key.iter().enumerate() {
         let continues_character = byte & 0xc0 == 0x80 && stem.len() < CHUNK_BYTES + 3;
@@ -154,7 +154,7 @@ pub(crate) fn first_stem(key: &[u8]) -> (Vec<u8>, &[u8]) {
 }
 
 /// Returns the part of a key that a name stands for. Returns `None` for a name that no key has.
-pub(crate) fn parse(name: &[u8]) -> Option<(String, Ending)> {
+pub fn parse(name: &[u8]) -> Option<(String, Ending)> {
     let text = std::str::from_utf8(name).ok()?;
     let (stem, ending) = match text.split_once(char::from(NUMBERED)) {
         Some((stem, number)) if number.as_bytes() == NULL => (stem, Ending::Null),
