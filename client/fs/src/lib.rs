@@ -71,6 +71,9 @@
 //!   other part. It is left out if the partner has a later change of its object or its bytes, but it still ends the mark of
 //!   an implied directory. Such records always need an unchanged entry (F11).
 //!   A join keeps the ETag and the tags of the loser if the winner has none. It also keeps tags that were changed later.
+//! - F21 A bucket above the directory of a stream stores some keys of that directory in its `.s3` (FOLD-O1). They are not sent,
+//!   and each record that stores one counts as a conflict. If it moves a file there, the partner keeps its last name as a
+//!   conflict name.
 
 mod acting;
 mod address;

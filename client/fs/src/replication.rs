@@ -1,4 +1,4 @@
-//! Replicates a directory to a directory of another cluster, in one direction or in both (FS-F9 to FS-F20).
+//! Replicates a directory to a directory of another cluster, in one direction or in both (FS-F9 to FS-F21).
 //!
 //! The stream reads the feeds of both clusters, and handles the earliest waiting change first. So every change that waits in
 //! the receiving cluster is a later one, which its sender did not know. `deploy/docs/streams.md` has the rule for these.
@@ -103,7 +103,7 @@ impl Default for StreamOptions {
     }
 }
 
-/// A change that has met a change of the other cluster.
+/// A change that has met a change of the other cluster, or has stored a key of S3 that cannot be sent (FS-F21).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamConflict {
     /// Says in which cluster it was made. That cluster has the entry at `lsn` in its history.
@@ -505,8 +505,9 @@ impl Stream {
     /// Moves the cursor past a change that was handled. Returns 1 if it counts as sent, and else 0.
     async fn pass(&mut self, side: Side, change: &Change) -> Result<u64, Refusal> {
         // The feed also has changes of linked files that have no name in the directory.
-        let is_inside =
-            change.has_name() || nodes::newest(&self.copies(side, change.inode).await?).is_some();
+        let is_inside = change.has_name()
+            || change.hidden_key.is_some()
+            || nodes::newest(&self.copies(side, change.inode).await?).is_some();
         self.end_mut(side).pass(is_inside).await?;
         Ok(u64::from(is_inside && change.route == Route::Sent))
     }

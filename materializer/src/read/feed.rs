@@ -19,6 +19,8 @@ use crate::state::walk::{self, Names, Operation, show, store_failed};
 use crate::view::Snapshot;
 use bytes::Bytes;
 use changes::{Change, Spot};
+use dfs_wire::objects::HIDDEN;
+use dfs_wire::objects::names::hidden_key_below;
 use dfs_wire::v1::FeedAction;
 use dfs_wire::{Code, Refusal, v1};
 use prost::Message;
@@ -261,7 +263,8 @@ impl FeedQuery {
         sight: Option<&impl FeedSight>,
     ) -> Result<Option<v1::FeedEvent>, Refusal> {
         let is_selected = self.selects(change, sides)
-            || (self.with_linked_files && changes_linked_file(at, change)?);
+            || (self.with_linked_files
+                && (self.hides_key(change, sides) || changes_linked_file(at, change)?));
         if !is_selected {
             return Ok(None);
         }
@@ -349,6 +352,16 @@ impl FeedQuery {
         };
         // A change without any path may be about a file within the filter.
         sides.is_empty() || sides.routes().any(matches)
+    }
+
+    /// FOLD-V3: returns whether the change stores a key below the filter in the hidden directory of its bucket.
+    fn hides_key(&self, change: &Change<'_>, sides: &Sides) -> bool {
+        let is_of_name = change.kind.is_some();
+        sides.after.as_ref().is_some_and(|route| {
+            is_of_name
+                && route.names.iter().any(|name| *name == HIDDEN)
+                && hidden_key_below(&self.top.join(&b'/'), &route.path()).is_some()
+        })
     }
 }
 

@@ -88,6 +88,8 @@ pub(super) struct Change {
     pub(super) written: Vec<Range<u64>>,
     /// S3 has changed the object. That is no part, because it conflicts with none of them.
     pub(super) sets_object: bool,
+    /// FS-F21: the file has gone to `.s3/keys` of a bucket above the directory. This is its key from the directory on.
+    pub(super) hidden_key: Option<String>,
 }
 
 /// Reads pairs of a begin and an end, and leaves out the empty ones.
@@ -152,6 +154,8 @@ struct Record {
     last: Option<Last>,
     #[prost(bool, tag = "14")]
     sets_object: bool,
+    #[prost(string, optional, tag = "15")]
+    hidden_key: Option<String>,
 }
 
 impl Record {
@@ -172,6 +176,7 @@ impl Record {
             written_bounds: written.flat_map(|it| [it.start, it.end]).collect(),
             last: Some(last),
             sets_object: change.sets_object,
+            hidden_key: change.hidden_key,
         }
     }
 
@@ -201,6 +206,7 @@ impl Record {
             successor: self.successor,
             written: ranges_of(&self.written_bounds),
             sets_object: self.sets_object,
+            hidden_key: self.hidden_key,
         }
     }
 }

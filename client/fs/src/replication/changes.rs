@@ -2,6 +2,7 @@
 //! stream has a change for each entry below it. Cursors count these changes, so their order must never change.
 
 use bytes::Bytes;
+use dfs_wire::objects::names::hidden_key_below;
 use dfs_wire::v1::{FeedAction, FeedCursor, FeedEvent, StreamPlace};
 use dfs_wire::{Code, Refusal, v1};
 
@@ -122,6 +123,9 @@ impl End {
                 .filter_map(|it| self.through_other_name(it))
                 .map(Item::one),
         );
+        for event in events.iter().filter(|_| route == Route::Sent) {
+            self.note_hidden_key(event, &mut items);
+        }
         let mut shared = Change {
             after: FeedCursor {
                 lsn: first.lsn,
@@ -183,6 +187,36 @@ impl End {
             true => in_place(event, details, None),
             false => None,
         }
+    }
+
+    /// FS-F21: marks the removal of a file that has gone to `.s3/keys`, or else adds a change without parts for it.
+    fn note_hidden_key(&self, event: &FeedEvent, items: &mut Vec<Item>) {
+        let is_new_name = matches!(
+            event.action(),
+            FeedAction::Create | FeedAction::Rename | FeedAction::Link
+        );
+        if !is_new_name || event.kind() != v1::Kind::File {
+            return;
+        }
+        let hidden_key = hidden_key_below(self.top.path(), &event.path_after);
+        if hidden_key.is_none() {
+            return;
+        }
+        for item in items.iter_mut() {
+            if let Item::One(change) = item
+                && change.inode == event.inode
+                && change.from.is_some()
+                && change.to.is_none()
+            {
+                change.hidden_key = hidden_key;
+                return;
+            }
+        }
+        items.push(Item::one(Change {
+            inode: event.inode,
+            hidden_key,
+            ..Change::default()
+        }));
     }
 
     async fn add_event(&self, event: &FeedEvent, items: &mut Vec<Item>) -> Result<(), Refusal> {

@@ -36,19 +36,31 @@ impl Stream {
         // A write through a link outside the directory has no name.
         let known = || self.rows.remembered(side, change.inode)?.places.pop();
         let place = (change.to.or(change.from).or_else(known)).unwrap_or_default();
-        let path = Box::pin(self.shown_path(side, &place, named_lsn)).await;
-        let mut conflict = format!("the change of {path} at lsn {lsn} of the {cluster}");
+        let mut conflict = match &change.hidden_key {
+            Some(key) => format!(
+                "the object {}/{key} at lsn {lsn} of the {cluster} is not sent, because its bucket stores it in .s3",
+                self.end(side).top
+            ),
+            None => {
+                let path = Box::pin(self.shown_path(side, &place, named_lsn)).await;
+                format!("the change of {path} at lsn {lsn} of the {cluster}")
+            }
+        };
         if let Some(loser) = self.attempt.loser.take() {
             let path = Box::pin(self.shown_path(loser.side, &loser.place, loser.lsn)).await;
             let (lsn, cluster) = (loser.lsn, loser.side.word());
             conflict += &format!("; the losing version is {path}@{lsn} in the {cluster}");
         }
+        let message = match change.hidden_key {
+            Some(_) => "a stream cannot send an object",
+            None => "a change has met a change of the other cluster",
+        };
         tracing::warn!(
             stream = self.end(Side::Source).name.as_str(),
             cluster,
             lsn,
             conflict = conflict.as_str(),
-            "a change has met a change of the other cluster"
+            "{message}"
         );
         self.last_conflicts.push(conflict);
         StreamConflict {

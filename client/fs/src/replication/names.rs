@@ -90,6 +90,7 @@ impl<'a> Decision<'a> {
 
     async fn next_write(&mut self, change: &Change, before: &[Change]) -> Result<Write, Refusal> {
         let (side, is_sent) = (self.sender, change.route == Route::Sent);
+        self.attempt.is_conflict |= change.hidden_key.is_some();
         if change.has_no_parts() {
             return Box::pin(self.object_alone(change)).await;
         }
@@ -236,10 +237,14 @@ impl<'a> Decision<'a> {
             if let Some(write) = Box::pin(self.make_empty(partner)).await? {
                 return Ok(Some(write));
             }
-            let write = from.and_then(|from| self.removal(partner, from, may_wait));
+            let is_kept = change.hidden_key.is_some() && !may_wait && partner.row.places.len() == 1;
+            let write = match from {
+                Some(from) if is_kept => Some(Box::pin(self.keep_aside(partner, from)).await?),
+                from => from.and_then(|from| self.removal(partner, from, may_wait)),
+            };
             return Ok(write.map(|mut write| {
                 write.rows.push(own.row.clone());
-                // A directory that stays has a waiting change of its own.
+                // An entry that stays has a waiting change of its own.
                 write.completes = completes || write.is_sent;
                 write
             }));

@@ -257,6 +257,17 @@ impl Decision<'_> {
         Ok(Write::rename(node, from, to))
     }
 
+    /// FS-F21: keeps the partner of an object that has left the directory but still exists. It is unpaired from now on.
+    pub(super) async fn keep_aside(
+        &mut self,
+        partner: &Node,
+        from: StreamPlace,
+    ) -> Result<Write, Refusal> {
+        let (mut kept, parent) = (partner.clone(), from.parent);
+        kept.row.partner = 0;
+        self.give_way(&kept, from, parent).await
+    }
+
     /// Gives an entry a name that shows the conflict. That is a change of its cluster, and is sent like any other.
     async fn give_way(
         &mut self,

@@ -1,6 +1,7 @@
 //! Turns keys into names of entries and back (FOLD-O1). These names are stored, so they must never change.
 use super::{HIDDEN, UPLOADS};
 use crate::limits::NAME_BYTES_MAX;
+use crate::shards;
 use bytes::Bytes;
 
 /// A name in the hidden directory ends with the character that makes it at least this long.
@@ -174,4 +175,52 @@ pub fn parse(name: &[u8]) -> Option<(String, Ending)> {
     let (again, rest) = first_stem(key.as_bytes());
     let is_exact = !key.is_empty() && rest.is_empty() && ending.after(&again) == name;
     is_exact.then_some((key, ending))
+}
+
+/// Returns the rest of a key after the directory `top`, if `path` has this key in [`Area::Keys`] of a bucket above `top`.
+pub fn hidden_key_below(top: &[u8], path: &[u8]) -> Option<String> {
+    let pairs = shards::names(top).zip(shards::names(path));
+    let bucket_depth = pairs.take_while(|(one, other)| one == other).count();
+    let mut names = shards::names(path).skip(bucket_depth);
+    if names.next()? != HIDDEN.as_bytes() || names.next()? != Area::Keys.name().as_bytes() {
+        return None;
+    }
+    let (mut key, mut ending) = (String::new(), Ending::More);
+    for name in names {
+        let (part, next) = parse(name).filter(|_| ending == Ending::More)?;
+        key.push_str(&part);
+        ending = next;
+    }
+    let mut rest = key.as_str();
+    for name in shards::names(top).skip(bucket_depth) {
+        rest = rest
+            .strip_prefix(str::from_utf8(name).ok()?)?
+            .strip_prefix('/')?;
+    }
+    let is_above = bucket_depth < shards::names(top).count();
+    (is_above && ending == Ending::Plain).then(|| rest.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hidden_key_is_below_the_directories_of_its_own_path() {
+        let below = |top: &str, area: Area, key: &str| {
+            let hidden = HiddenPath::of(area, key);
+            let directory = hidden.directories.join(&b'/');
+            let path = [&b"/r/b"[..], &directory[..], &hidden.stem[..]].join(&b'/');
+            hidden_key_below(top.as_bytes(), &path)
+        };
+        let long = "x".repeat(500);
+        for rest in ["a", "/a", "", long.as_str()] {
+            let found = below("r/b/p/q", Area::Keys, &format!("p/q/{rest}"));
+            assert_eq!(found.as_deref(), Some(rest));
+        }
+        for top in ["", "r", "r/b", "r/b/p/q", "r/c/p", "r/b/.s3"] {
+            assert_eq!(below(top, Area::Keys, "p/qq//a"), None, "{top}");
+        }
+        assert_eq!(below("r/b/p", Area::Versions, "p/a"), None);
+    }
 }

@@ -1,11 +1,11 @@
 //! Tests that S3 shows the same keys, ETags, metadata and tags at both ends of a stream (FS-F20).
 use super::{
-    ROUNDS, Site, When, assert_once_and_in_order, create, drain, interrupt, quiet_with, seeds,
-    sites,
+    ROUNDS, Site, When, assert_once_and_in_order, create, drain, interrupt, open, quiet_with,
+    seeds, sites,
 };
 use dfs_fs::v1::change_object::Change;
 use dfs_fs::v1::object_request::Wanted;
-use dfs_fs::{ObjectAddress, Stream, source_of, v1};
+use dfs_fs::{ObjectAddress, Stream, StreamEnd, source_of, v1};
 
 impl Site {
     fn key(&self, key: &str) -> ObjectAddress {
@@ -257,6 +257,45 @@ fn the_later_tags_win_also_in_a_run() {
             processes.sleep(std::time::Duration::from_millis(5)).await;
         }
         assert_eq!(drain_objects(&mut stream, &sites).await, "j=2: k=1:z");
+    });
+}
+
+#[test]
+fn a_stream_of_a_prefix_reports_hidden_keys_and_removes_none() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        for is_two_way in [false, true] {
+            let sites = sites(&clients, &format!("prefix-{is_two_way}")).await;
+            let [source, target] = &sites;
+            source.s3_all("PUT p/a 1").await;
+            target.s3_all("mkdir p").await;
+            let end = |site: &Site, cluster: u64| StreamEnd {
+                top: site.at("p"),
+                ..site.end(cluster)
+            };
+            let (from, to) = (end(source, 1), end(target, 2));
+            let made = Stream::create(&from, &to, is_two_way, v1::PinOptions::default());
+            Box::pin(made).await.unwrap();
+            source.s3_all("PUT p/a/b 2, PUT p//c 3, PUT q//d 4").await;
+            let mut stream = open(&sites).await;
+            assert!(Box::pin(stream.advance(100)).await.unwrap().is_idle);
+
+            let said = stream.last_conflicts();
+            assert_eq!(said.len(), 2, "{said:?}");
+            for (said, key) in said.iter().zip(["p/a", "p//c"]) {
+                let start = format!("the object /{}/{key} at ", source.top);
+                assert!(said.starts_with(&start), "{said}");
+            }
+            for (site, has_copy) in [(source, is_two_way), (target, true)] {
+                let tree = site.tree().await;
+                let copy = tree.iter().find(|it| it.0.starts_with("p/a.conflict-"));
+                assert_eq!(copy.map(|(_, it)| it.0.as_str()), has_copy.then_some("1"));
+                assert_eq!(tree["p/a/b"].0, "2");
+            }
+            Box::pin(stream.reopen()).await.unwrap();
+            let again = Box::pin(stream.advance(100)).await.unwrap();
+            assert!(again.conflicts.is_empty(), "{again:?}");
+        }
     });
 }
 

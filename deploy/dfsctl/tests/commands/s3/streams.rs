@@ -151,7 +151,7 @@ fn an_object_that_leaves_a_closed_directory_is_closed_in_both_clusters() {
 }
 
 #[test]
-fn a_refused_put_leaves_the_old_object_and_an_empty_prefix_stays() {
+fn a_prefix_keeps_its_objects_and_names_those_that_are_not_sent() {
     let pair = Pair::with_stream("/my-bucket/in");
     pair.target.ok("quota set /my-bucket --bytes 5".split(' '));
     pair.at_source.ok("PUT /my-bucket/in/k", "too large");
@@ -163,6 +163,27 @@ fn a_refused_put_leaves_the_old_object_and_an_empty_prefix_stays() {
     pair.at_source.ok("PUT /my-bucket/in/next", "next");
     pair.send();
     assert_eq!(pair.target.ok(["ls", "/my-bucket/in"]), "next\n");
+
+    let before = pair.source.json("repl get s")["conflicts"].as_u64();
+    let long = format!("in/{}", "x".repeat(300));
+    for key in [
+        "in/next/deeper",
+        "in//a",
+        "in.other//a",
+        "inner//a",
+        long.as_str(),
+    ] {
+        pair.at_source.ok(&format!("PUT /my-bucket/{key}"), "");
+    }
+    pair.send();
+    let listed = pair.target.ok(["ls", "/my-bucket/in"]);
+    assert!(listed.contains("next.conflict-"), "{listed}");
+    let unsent = ["in//a", "in/next", long.as_str()].map(|key| format!("/my-bucket/{key}"));
+    let shown = pair.source.json("repl get s");
+    assert_eq!(shown["unsent_objects"], serde_json::json!(unsent));
+    assert_eq!(shown["conflicts"], before.expect("a number") + 3);
+    let shown = pair.source.ok(["repl", "get", "s"]);
+    assert!(shown.contains("NOT SENT  /my-bucket/in//a, "), "{shown}");
 }
 
 #[test]

@@ -1,18 +1,21 @@
-//! Warns of what a new stream does to buckets of S3. A failed read only omits its warning.
+//! Warns of what a stream does to buckets of S3. A failed read only omits its warning.
 //!
 //! Only a gateway knows its root, so buckets are recognized by the traces that S3 leaves in the tree.
 use super::address_in;
 use bytes::Bytes;
 use dfs_cli::call::Call;
 use dfs_cli::quote::for_shell;
-use dfs_fs::{Address, Fs, ObjectAddress, StreamEnd, When};
-use dfs_wire::objects::{HIDDEN, INFO, LIFECYCLE};
+use dfs_fs::{Address, Fs, ObjectAddress, Refusal, StreamEnd, When};
+use dfs_wire::objects::names::{Area, HiddenPath, hidden_key_below};
+use dfs_wire::objects::{HIDDEN, INFO, LIFECYCLE, behind};
 use dfs_wire::shards::overlap;
 use dfs_wire::v1::object_request::Wanted;
 use futures::future::join_all;
 
 /// A stream's directory may be the root of a gateway. So many of its entries are checked, each with one request.
 const ENTRIES_MAX: u32 = 256;
+/// The objects that are named as not sent. One line shows all of them.
+pub(super) const UNSENT_MAX: usize = 10;
 
 /// A directory with settings of a bucket.
 struct Bucket {
@@ -31,8 +34,8 @@ pub(super) async fn warn(call: &Call, ends: [&StreamEnd; 2], is_two_way: bool) {
         *found = Box::pin(buckets_of(end)).await;
         if found.iter().any(|it| it.is_above) || Box::pin(is_prefix(end)).await {
             call.messages.note(&format!(
-                "warning: {} seems to lie inside a bucket. The stream does not send keys that are not paths, such as p//a, and a \
-                 put of the key a/b removes the object a in the other cluster\n  do: if S3 writes there, replicate the whole bucket instead",
+                "warning: {} seems to lie inside a bucket. The stream sends no earlier versions, and only reports keys that are \
+                 not paths, such as p//a, or a beside a/b\n  do: if S3 writes there, replicate the whole bucket instead",
                 shown(end, &end.top)
             ));
         }
@@ -64,6 +67,46 @@ fn shown(end: &StreamEnd, at: &Address) -> String {
 /// Returns a directory and those above it, without the root, which is never a bucket.
 fn way_up(from: &Address) -> impl Iterator<Item = Address> {
     std::iter::successors(Some(from.clone()), Address::parent).filter(|it| !it.is_root())
+}
+
+/// Returns the first objects below `top` that a bucket above it stores in `.s3`, each as its bucket and its key (FS-F21).
+pub(super) async fn unsent_objects(fs: &Fs, top: &Address) -> Vec<String> {
+    let mut objects = Vec::new();
+    for bucket in way_up(top).skip(1) {
+        let keys = Box::pin(hidden_keys(fs, &bucket, top)).await;
+        objects.extend(keys.iter().flatten().map(|key| format!("{top}/{key}")));
+    }
+    objects.truncate(UNSENT_MAX);
+    objects
+}
+
+/// Returns the first hidden keys of a bucket that are below `top`, each from there on. `NotFound`: it has none at all.
+async fn hidden_keys(fs: &Fs, bucket: &Address, top: &Address) -> Result<Vec<String>, Refusal> {
+    let prefix = String::from_utf8_lossy(&top.path()[bucket.path().len() + 1..]);
+    // The names have the order of the keys, and the dot is the byte before the slash.
+    let before = HiddenPath::of(Area::Keys, &format!("{prefix}."));
+    let first = HiddenPath::of(Area::Keys, &format!("{prefix}/"));
+    let area = bucket.join(first.directories.join(&b'/'))?;
+    let (mut due, mut keys) = (vec![(area, behind(&before.stem), first.stem)], Vec::new());
+    while keys.len() < UNSENT_MAX
+        && let Some((directory, after, stem)) = due.pop()
+    {
+        let listed = Box::pin(fs.list(&directory, When::Head, &after, UNSENT_MAX as u32)).await?;
+        for entry in listed
+            .value
+            .entries
+            .iter()
+            .filter(|it| it.name.starts_with(&stem))
+        {
+            let at = directory.join(&entry.name)?;
+            match entry.is_directory() {
+                // A long key continues in it.
+                true => due.push((at, Vec::new(), Vec::new())),
+                false => keys.extend(hidden_key_below(top.path(), at.path())),
+            }
+        }
+    }
+    Ok(keys)
 }
 
 /// Returns whether the directory of the stream is below a bucket, by other traces than its settings.

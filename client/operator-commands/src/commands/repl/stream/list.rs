@@ -1,5 +1,6 @@
 //! Makes the rows of streams for `dfsctl repl list` and `dfsctl repl get`.
 use super::super::Replication;
+use super::buckets::{UNSENT_MAX, unsent_objects};
 use super::lag::{self, Lag};
 use super::peer_address;
 use crate::status::{mirror, streams};
@@ -7,7 +8,7 @@ use dfs_cli::call::Call;
 use dfs_cli::failure::Outcome;
 use dfs_cli::output::Item;
 use dfs_cli::{figures, pins, quote};
-use dfs_fs::{Code, Status, Stream};
+use dfs_fs::{Address, Code, Fs, Status, Stream};
 use dfs_wire::v1::{self, NamedPinKind};
 use prost::Message;
 use std::time::Duration;
@@ -32,9 +33,33 @@ pub(crate) async fn all(call: &Call) -> Outcome<Vec<Replication>> {
             us: report.lag_us,
             is_copying: false,
         });
-        all.push(shown(report, lag, &status, seen.lsn));
+        let mut stream = shown(report, lag, &status, seen.lsn);
+        Box::pin(add_unsent_objects(&fs, &pin, &mut stream)).await;
+        all.push(stream);
     }
     Ok(all)
+}
+
+/// Names the objects of this cluster that the stream cannot send.
+async fn add_unsent_objects(fs: &Fs, pin: &v1::NamedPin, stream: &mut Replication) {
+    let sends = Stream::settings_of(pin).is_ok_and(|it| it.is_two_way || !it.is_target);
+    let objects = match Address::new(&pin.path) {
+        Ok(top) if sends => unsent_objects(fs, &top).await,
+        _ => Vec::new(),
+    };
+    if !objects.is_empty() {
+        let names = quote::shown(objects.join(", ").as_bytes());
+        let more = if objects.len() == UNSENT_MAX {
+            ", and maybe more"
+        } else {
+            ""
+        };
+        let advice = "To send the objects that a bucket stores in .s3, replicate the whole bucket";
+        stream
+            .details
+            .push(("NOT SENT", format!("{names}{more}. {advice}")));
+    }
+    stream.item.json["unsent_objects"] = objects.into();
 }
 
 /// Returns one of the states in `deploy/docs/streams.md`.
