@@ -69,7 +69,8 @@
 //! - F20 The record that makes an entry or writes its bytes also sets what S3 knows about that version, so an ETag never
 //!   belongs to other bytes. A change of the object alone, such as new tags, sends its present state and conflicts with no
 //!   other part. It is left out if the partner has a later change of its object or its bytes, but it still ends the mark of
-//!   an implied directory. Such records always need an unchanged entry (F11).
+//!   an implied directory. Such records need an unchanged entry (F11). If a file keeps changing, its tags are set with a
+//!   request that leaves the rest of its object alone. In a two-way stream, that request still needs unchanged tags.
 //!   A join keeps the ETag and the tags of the loser if the winner has none. It also keeps tags that were changed later.
 //! - F21 A bucket above the directory of a stream stores some keys of that directory in its `.s3` (FOLD-O1). They are not sent,
 //!   and each record that stores one counts as a conflict. If it moves a file there, the partner keeps its last name as a

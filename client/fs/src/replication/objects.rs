@@ -1,14 +1,19 @@
 //! Sends what S3 knows about an entry: its ETag, version, metadata and tags, and whether a directory is implied (FS-F20).
 
+use bytes::Bytes;
 use dfs_wire::objects::INFO;
-use dfs_wire::v1::ObjectInfo;
+use dfs_wire::v1::{ObjectInfo, StreamPlace};
+use dfs_wire::{Refusal, v1};
 use prost::Message;
 
 use super::backlog::Change;
 use super::names::Decision;
 use super::nodes::Node;
-use super::write::{Action, Write};
-use crate::entry::Entry;
+use super::write::{Action, STRICT_ATTEMPTS, Write};
+use crate::address::{Address, MAIN_TREE};
+use crate::entry::{Committed, Entry};
+use crate::fs::Fs;
+use crate::ops::objects::ObjectAddress;
 
 /// Returns the object of an entry without its lock, which stays in its cluster. `None`: an older build has answered.
 pub(super) fn object_of(entry: &Entry) -> Option<ObjectInfo> {
@@ -72,6 +77,40 @@ fn after_change(had: ObjectInfo, sent: ObjectInfo) -> ObjectInfo {
     }
 }
 
+fn differ_only_in_tags(one: &ObjectInfo, other: &ObjectInfo) -> bool {
+    let tags = one.tags.clone();
+    *one == ObjectInfo {
+        tags,
+        ..other.clone()
+    }
+}
+
+/// Makes the request of [`Action::Tag`]. Any directory can be a bucket, and the step checks the inode.
+pub(super) async fn set_tags(
+    fs: &Fs,
+    place: &StreamPlace,
+    tags: Bytes,
+    had: Option<Bytes>,
+) -> Result<Committed, Refusal> {
+    let at = ObjectAddress {
+        bucket: Address::below(MAIN_TREE, place.parent, "")?,
+        key: String::from_utf8_lossy(&place.name).into_owned(),
+    };
+    let change = v1::change_object::Change::Tag(v1::TagObject {
+        version: None,
+        tags,
+    });
+    let condition = v1::ObjectCondition {
+        if_tags: had,
+        ..v1::ObjectCondition::default()
+    };
+    let done = Box::pin(fs.change_object(&at, change, Some(condition), None)).await?;
+    Ok(Committed {
+        lsn: done.lsn,
+        ..Committed::default()
+    })
+}
+
 /// Lets a write that sends no bytes also give `node` the object `wanted` in place of `had`.
 fn giving(write: Write, node: &Node, had: &ObjectInfo, wanted: ObjectInfo) -> Write {
     let is_new = wanted != *had;
@@ -122,7 +161,26 @@ impl Decision<'_> {
             false if had.is_implied && !sent.is_implied => sent,
             false => had.clone(),
         };
-        giving(write, partner, &had, wanted)
+        let write = giving(write, partner, &had, wanted);
+        self.for_busy_file(write, partner, had)
+    }
+
+    /// FS-F20: if a write that changes only tags keeps being refused, returns one that needs no unchanged file.
+    fn for_busy_file(&self, mut write: Write, file: &Node, had: ObjectInfo) -> Write {
+        let is_regular = |it: &Entry| it.is_file() && it.special.is_none();
+        if self.attempt.refusals >= STRICT_ATTEMPTS
+            && matches!(&write.action, Action::Annotate { set, remove } if set.is_empty() && remove.is_empty())
+            && file.entry.as_ref().is_some_and(is_regular)
+            && str::from_utf8(&write.place.name).is_ok()
+            && let Some(wanted) = write.object.take_if(|it| differ_only_in_tags(it, &had))
+        {
+            write.action = Action::Tag {
+                tags: wanted.tags,
+                // In a one-way stream, the source wins against later tags too.
+                had: self.end(file.side).sends().then_some(had.tags),
+            };
+        }
+        write
     }
 
     /// Returns the write that must come before a join of equal entries, if the winner is to get something of the loser.

@@ -15,6 +15,7 @@ use super::backlog::Change;
 use super::contents::Version;
 use super::end::address;
 use super::nodes::{Node, empty_row, key, newest, row_of, side_of};
+use super::objects::set_tags;
 use super::run::{Stepping, Turn};
 use super::transfer::{Destination, bytes_in};
 use super::{Side, Stream};
@@ -24,7 +25,7 @@ use crate::ops::set_attr::AttrChange;
 
 /// After so many refusals, a write that replaces nothing no longer needs an unchanged entry. Otherwise a file that is
 /// written all the time could never be renamed.
-const STRICT_ATTEMPTS: u32 = 4;
+pub(super) const STRICT_ATTEMPTS: u32 = 4;
 
 /// The effect of a write on the entry at its place.
 pub(super) enum Action {
@@ -49,6 +50,11 @@ pub(super) enum Action {
     Annotate {
         set: Vec<v1::Xattr>,
         remove: Vec<Bytes>,
+    },
+    /// Sets only the tags of a regular file whose name is UTF-8. With `had`, it must still have these.
+    Tag {
+        tags: Bytes,
+        had: Option<Bytes>,
     },
     /// Sets the mode, even if the entry has it already. So the entry has a waiting change.
     Touch {
@@ -498,6 +504,7 @@ impl Stream {
                 Box::pin(fs.set_attr(at, change)).await
             }
             Action::Annotate { set, remove } => Box::pin(fs.set_xattrs(at, set, remove)).await,
+            Action::Tag { tags, had } => Box::pin(set_tags(fs, place, tags, had)).await,
             Action::Touch { mode } => {
                 let change = AttrChange::mode(mode);
                 Box::pin(fs.set_attr(at, change)).await

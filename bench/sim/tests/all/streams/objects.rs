@@ -6,6 +6,7 @@ use super::{
 use dfs_fs::v1::change_object::Change;
 use dfs_fs::v1::object_request::Wanted;
 use dfs_fs::{ObjectAddress, Stream, StreamEnd, source_of, v1};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 impl Site {
     fn key(&self, key: &str) -> ObjectAddress {
@@ -257,6 +258,40 @@ fn the_later_tags_win_also_in_a_run() {
             processes.sleep(std::time::Duration::from_millis(5)).await;
         }
         assert_eq!(drain_objects(&mut stream, &sites).await, "j=2: k=1:z");
+    });
+}
+
+#[test]
+fn tags_reach_a_file_that_changes_all_the_time() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        for is_two_way in [false, true] {
+            let sites = sites(&clients, &format!("busy-{is_two_way}")).await;
+            let (mut stream, [source, target]) = (create(&sites, is_two_way).await, &sites);
+            source.s3_all("PUT k 1").await;
+            drain_objects(&mut stream, &sites).await;
+            source.s3_all("TAG k x").await;
+            let is_sent = AtomicBool::new(false);
+            let writers = (0..4).map(|_| {
+                Box::pin(async {
+                    while !is_sent.load(Ordering::Relaxed) {
+                        let command = format!("touch k {}", target.below(1 << 30));
+                        target.run_all(&command).await;
+                    }
+                })
+            });
+            let sending = async {
+                while Box::pin(stream.advance(1)).await.unwrap().changes == 0 {}
+                is_sent.store(true, Ordering::Relaxed);
+            };
+            futures::join!(futures::future::join_all(writers), sending);
+            let (_, object) = target.versions().await.remove(0);
+            assert_eq!(object.etag, "1");
+            assert_eq!(object.tags, "x");
+            if is_two_way {
+                assert_eq!(drain_objects(&mut stream, &sites).await, "k=1:x");
+            }
+        }
     });
 }
 
