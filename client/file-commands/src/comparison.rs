@@ -63,6 +63,16 @@ impl Comparison {
         Ok(None)
     }
 
+    /// Returns the next path at which a sync with `--delete` removes the entry of its target.
+    pub(crate) async fn next_removal(&mut self) -> Result<Option<Vec<u8>>, Refusal> {
+        while let Some((pair, skip)) = self.next_pair().await? {
+            if skip.is_none() && (pair.right.is_none() || pair.changes.kind) {
+                return Ok(Some(pair.path));
+            }
+        }
+        Ok(None)
+    }
+
     async fn judge(&mut self, pair: &Pair) -> Option<Skip> {
         let (left, right) = (pair.left.as_ref(), pair.right.as_ref());
         match self.special(pair) {

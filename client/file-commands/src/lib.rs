@@ -16,7 +16,7 @@
 //! - `human.rs`: `-h` for commands that show sizes
 //! - [`copying`]: copies of files and trees, for cp and for the shell of HDFS
 //! - [`safeguard`]: the snapshot that protects files where history is off
-//! - [`ended_streams`]: warns if mv or rm takes the directory of a stream away
+//! - [`ended_streams`]: warns if a command takes the directory of a stream away
 //! - `target.rs`, `local.rs`, `transfer.rs`, `progress.rs`: parts that several commands share
 pub mod acl;
 pub mod attributes;

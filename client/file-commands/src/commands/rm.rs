@@ -55,8 +55,8 @@ async fn remove(call: &Call, path: &OsString, args: &Args) -> Outcome {
 async fn remove_at(call: &Call, place: &ResolvedAddress, args: &Args) -> Outcome {
     let below = check(call, place, args).await?;
     let removing = Box::pin(place.fs.removal(&place.at, args.recursive));
-    // Without -r, the entry is nearly always a file, whose removal should stay a single request.
-    let done = ended_streams::warn_after(call, place, args.recursive, removing).await;
+    // Without -r, it may be an empty directory. The streams are read only once for all paths.
+    let done = ended_streams::warn_after(call, place, true, removing).await;
     let removal = done.map_err(|refusal| match refusal.code() {
         Code::NotEmpty if !args.recursive => {
             refusal.advice("Add -r to remove the directory with everything below it")

@@ -1,6 +1,7 @@
 //! `dfsctl sync`: makes one tree like another, in one direction.
 use crate::commands::{diff, rm};
 use crate::comparison::Comparison;
+use crate::ended_streams::warn_before_sync;
 use crate::filter::Filter;
 use crate::safeguard::Copies;
 use crate::sides::{self, Named};
@@ -104,6 +105,9 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         return Err(Failure::usage(what, why, advice));
     };
     diff::exists(call, &from.side(), &args.from, "sync").await?;
+    if let Some(to) = to.place().filter(|_| args.delete) {
+        Box::pin(warn_before_sync(call, from.side(), to, args.options())).await;
+    }
     if call.options.dry_run {
         return show(call, &from, &to, &args).await;
     }
@@ -124,12 +128,10 @@ async fn ask_about_removals(call: &Call, from: &Named, to: &Named, args: &Args) 
     };
     let mut comparison = Comparison::of_sync(&call.env, from.side(), to.side(), options);
     let (mut removals, mut first) = (0, Vec::new());
-    while let Some((pair, skip)) = comparison.next_pair().await? {
-        if skip.is_none() && (pair.right.is_none() || pair.changes.kind) {
-            removals += 1;
-            if first.len() < NAMED_MAX {
-                first.push(quote::shown(&pair.path));
-            }
+    while let Some(path) = comparison.next_removal().await? {
+        removals += 1;
+        if first.len() < NAMED_MAX {
+            first.push(quote::shown(&path));
         }
     }
     if removals <= rm::ASK_ABOVE_ENTRIES {

@@ -1,4 +1,5 @@
 //! `dfsctl undo`: undoes the changes of an operation, or of a range of the log.
+use crate::ended_streams::Endangered;
 use crate::itemized::Itemized;
 use crate::safeguard::LeftSnapshot;
 use dfs_cli::exit::Exit;
@@ -94,6 +95,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let mut undo = place.fs.undo(&args.target, &filter);
     let (mut counts, mut items) = (Counts::default(), Itemized::new(call, "UndoStep"));
     let mut left = LeftSnapshot::new(call);
+    let mut streams = Box::pin(Endangered::read(call, &place)).await;
     loop {
         let next = undo.next_steps().await;
         left.set(undo.snapshot());
@@ -104,6 +106,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         }
         for (step, outcome) in &done.steps {
             counts.add(*outcome);
+            streams.warn_after(call, step, *outcome);
             let (word, why) = match undo.keeps_copy(step) {
                 true => (words_of(*outcome).0, why_kept(step.kind())),
                 false => words_of_step(step, *outcome),

@@ -1,5 +1,5 @@
 //! Tests that users learn of a stream that can never continue.
-use super::{has_state, ok, put, two_systems};
+use super::{has_state, lsn, ok, put, two_systems};
 
 const CREATE: &str = "repl create stream demo /demo other:/demo --two-way --paused";
 const RUN: &str = "repl run demo --until-idle";
@@ -53,6 +53,11 @@ fn a_command_that_takes_the_directory_of_a_stream_away_warns() {
         ("rm -rf -y /missing /a/to /link/top", Some("ends")),
         ("mv other:/new other:/demo", Some("ends")),
         ("rm -r other:/demo", Some("ends")),
+        ("sync --delete /demo /a --dry-run", Some("would end")),
+        ("sync --delete /demo /a --exclude /top", None),
+        ("sync --delete /demo /a/top", None),
+        ("sync /demo /a", None),
+        ("sync --delete /demo /a", Some("ends")),
         ("rm -r /link", None),
         ("rm -r -q /a", None),
         ("hdfs dfs -mv /a /c", Some("ends")),
@@ -65,6 +70,18 @@ fn a_command_that_takes_the_directory_of_a_stream_away_warns() {
             None => !ended.stderr.contains("stream/"),
         };
         assert!(ended.code == 0 && is_right, "{line}: {ended:?}");
+    }
+    let made = lsn(&ok(&system, "mkdir /a/top"));
+    for (line, verb) in [
+        (format!("undo {made} --dry-run"), "would end"),
+        ("rm /a/top --dry-run".to_owned(), "would end"),
+        (format!("undo {made}"), "ends"),
+    ] {
+        let said = system.run(line.split(' ')).stderr;
+        assert!(
+            said.contains(&format!("this {verb} stream/demo")),
+            "{line}: {said}"
+        );
     }
     let said = system.refused(3, "rm -r /a/top".split(' '));
     assert!(!said.contains("stream/"), "{said}");
