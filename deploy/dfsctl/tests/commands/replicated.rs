@@ -499,8 +499,10 @@ fn the_advice_for_a_cluster_that_was_set_back_keeps_the_files_of_both() {
     let snapshot = said.stderr.find("dfsctl snapshot create");
     let create = said.stderr.find("repl create stream");
     assert!(snapshot.is_some() && snapshot < create, "{said:?}");
+    assert!(said.stderr.contains("could not check"), "{said:?}");
 
     let said = system.run("repl delete demo -y".split(' ')).stderr;
+    assert!(!said.contains("could not check"), "{said}");
     for (_, command) in said.lines().filter_map(|it| it.split_once(": dfsctl ")) {
         let ended = system.run(command.split(' ').chain(["-y"]));
         assert!(

@@ -19,8 +19,8 @@ pub(super) struct Again<'a> {
     settings: &'a v1::StreamSettings,
     /// Commands name it, because another cluster may be in use later. Its files would then overwrite those of the target.
     profile: String,
-    /// The source is known to have lost records. The check can fail, so no step may rely on `false` to keep files.
-    is_stale: bool,
+    /// The source has lost records. `None`: the check has failed, for example because the target is silent.
+    is_stale: Option<bool>,
 }
 
 impl<'a> Again<'a> {
@@ -34,7 +34,7 @@ impl<'a> Again<'a> {
         let asking = Box::pin(async {
             let peer = Box::pin(peer(call, &settings.peer_profile)).await.ok()?;
             let stale = Box::pin(Stream::stale_side(fs, &pin.name, &peer)).await;
-            stale.ok().flatten()
+            stale.ok()
         });
         let stale = call.env.timeout(ASK_WITHIN, asking).await.ok().flatten();
         let profile = call.connections.own_profile().ok().and_then(|it| it.0);
@@ -42,20 +42,26 @@ impl<'a> Again<'a> {
             pin,
             settings,
             profile: profile.unwrap_or_else(|| "PROFILE_OF_THE_SOURCE".to_owned()),
-            is_stale: stale == Some(StreamSide::Source),
+            is_stale: stale.map(|side| side == Some(StreamSide::Source)),
         }
     }
 
     /// Returns the command for scripts. `None`: it would overwrite the files that the source has lost.
     pub(super) fn for_scripts(&self) -> Option<String> {
-        (!self.is_stale).then(|| self.forward())
+        (self.is_stale != Some(true)).then(|| self.forward())
     }
 
     pub(super) fn note(&self, call: &Call) {
         let source = for_shell(&address_in(&self.profile, &self.pin.path));
         let target = for_shell(&peer_address(self.settings));
         let forward = self.steps(&source, &target, &self.forward());
-        if !self.is_stale {
+        if self.is_stale.is_none() {
+            call.messages.note(&format!(
+                "warning: could not check whether the cluster of {source} has lost records, so read the comparison before \
+                 you create a new stream"
+            ));
+        }
+        if self.is_stale != Some(true) {
             call.messages.note(&format!(
                 "note: {REPLACES}. If {target} has newer files, reverse these steps. Use the new path of a directory that \
                  was moved{forward}"
