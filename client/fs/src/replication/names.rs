@@ -101,32 +101,27 @@ impl<'a> Decision<'a> {
         if !is_sent {
             return Ok(passed(&own, change, side));
         }
-        let mut partner = self.partner(side, change.inode).await?;
+        let pass = || passed(&own, change, side.other());
+        let Some(mut partner) = self.partner(side, change.inode).await? else {
+            let write = Box::pin(self.bring(&own, change)).await?;
+            return Ok(write.unwrap_or_else(pass));
+        };
         // The run may have emptied a directory by then. If it has not, the cluster refuses the removal.
-        if let Some(entry) = partner.as_mut().and_then(|it| it.entry.as_mut())
+        if let Some(entry) = &mut partner.entry
             && entry.children == removals_from(change.inode, before)
         {
             entry.children = 0;
         }
-        if let Some(partner) = partner.as_ref().filter(|_| change.successor != 0)
-            && let Some(write) = Box::pin(self.replacement(&own, partner, change)).await?
+        if change.successor != 0
+            && let Some(write) = Box::pin(self.replacement(&own, &partner, change)).await?
         {
             return Ok(write);
         }
-        if let Some(partner) = &partner
-            && let Some(write) = Box::pin(self.names(&own, partner, change)).await?
-        {
+        if let Some(write) = Box::pin(self.names(&own, &partner, change)).await? {
             return Ok(write);
         }
-        let write = match &partner {
-            None => Box::pin(self.bring(&own, change)).await?,
-            Some(partner) => Box::pin(self.contents(&own, partner, change)).await?,
-        };
-        let write = write.unwrap_or_else(|| passed(&own, change, side.other()));
-        Ok(match &partner {
-            None => write,
-            Some(partner) => self.with_object(write, &own, partner, change),
-        })
+        let write = Box::pin(self.contents(&own, &partner, change)).await?;
+        Ok(self.with_object(write.unwrap_or_else(pass), &own, &partner, change))
     }
 
     /// Returns the write for a change without parts, such as new tags. It does not bring a removed entry back.
