@@ -53,6 +53,8 @@ pub(crate) fn oldest_cursor(read: &dyn Read) -> Result<u64, ViewError> {
 /// Returns a pin because of which changes of files are refused (FOLD-K5).
 pub(crate) fn blocking(read: &dyn Read) -> Result<Option<v1::PinId>, ViewError> {
     let pins = of_kinds(read, NamedPinKind::is_range)?;
-    let found = pins.iter().find(|pin| pin.blocks_writers);
+    // The pin of a stream blocks fewer writers than any other (FOLD-K5).
+    let blocking = pins.iter().filter(|pin| pin.blocks_writers);
+    let found = blocking.min_by_key(|pin| pin.kind() == NamedPinKind::Stream);
     Ok(found.map(v1::NamedPin::id))
 }

@@ -3,6 +3,7 @@
 //! A stream treats its ends as two clusters, so one simulated cluster can have both.
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
+mod blocked;
 mod conflicts;
 mod distance;
 mod large;

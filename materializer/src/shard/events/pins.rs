@@ -36,6 +36,10 @@ impl<A> Shard<A> {
         let Work::Mutate { request, .. } = work else {
             return None;
         };
+        // FOLD-K5: only steps move the pins of streams, and a step here may be what frees the other cluster.
+        if request.stream.is_some() && pin.kind() == v1::NamedPinKind::Stream {
+            return None;
+        }
         safe_mode::changes_files(request.op.as_ref()?).then(|| pins::blocked_by(pin))
     }
 
