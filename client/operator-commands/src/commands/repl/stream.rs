@@ -266,7 +266,9 @@ pub(super) async fn delete(call: &Call, name: &str, profile: Option<&str>) -> Ou
     }
     let lsn = Box::pin(fs.remove_pin(&id)).await?.lsn;
     pins::changed(call, "StreamDeleted", "deleted", &id, fields, lsn)?;
-    let advice = format!("Run this in the other cluster: dfsctl pin delete {id}");
+    let advice = format!(
+        "Run this in the other cluster, or in its mirror if that was promoted: dfsctl pin delete {id}"
+    );
     if own.is_none() {
         call.messages
             .note(&format!("the other end may be left. {advice}"));
