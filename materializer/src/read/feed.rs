@@ -22,6 +22,7 @@ use changes::{Change, Spot};
 use dfs_wire::objects::HIDDEN;
 use dfs_wire::objects::names::hidden_key_below;
 use dfs_wire::v1::FeedAction;
+use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Code, Refusal, v1};
 use prost::Message;
 use route::{Places, Route, Sides};
@@ -208,6 +209,8 @@ impl FeedQuery {
             None if end_lsn > self.from.lsn => EventId::new(end_lsn, 0),
             None => unread,
         };
+        let mut passed = records.iter().take_while(|it| it.lsn < next.lsn);
+        has_passed_changes = has_passed_changes || passed.any(|it| self.frees_silently(&it.record));
         let mut next = v1::FeedCursor {
             lsn: next.lsn,
             index: next.index,
@@ -218,6 +221,17 @@ impl FeedQuery {
             events,
             next: Some(next),
             has_passed_changes,
+        })
+    }
+
+    /// Returns whether a record may release extents without an event in this tree. A pin before it would keep them.
+    fn frees_silently(&self, record: &v1::Record) -> bool {
+        let is_silent = record.tree() != self.tree || changes::is_own_work(record);
+        let mut kinds = record.mutations.iter().filter_map(|it| it.kind.as_ref());
+        kinds.any(|kind| match kind {
+            Kind::ContentReleased(_) | Kind::LetGo(_) | Kind::BranchCleared(_) => true,
+            Kind::Removed(_) | Kind::Moved(_) | Kind::ContentSet(_) | Kind::Spliced(_) => is_silent,
+            _ => false,
         })
     }
 

@@ -26,10 +26,14 @@ pub(crate) struct Change<'a> {
     pub(crate) is_undo: bool,
 }
 
+/// The cluster's own work, such as merging extents and reaping, has neither a slot nor a name.
+pub(super) fn is_own_work(record: &v1::Record) -> bool {
+    record.slot.is_none() && record.actor.is_empty()
+}
+
 pub(crate) fn of(record: &v1::Record) -> Vec<Change<'_>> {
     let mut changes: Vec<Change<'_>> = Vec::new();
-    // The cluster's own work, such as merging extents and reaping, has neither a slot nor a name.
-    if record.slot.is_none() && record.actor.is_empty() {
+    if is_own_work(record) {
         return changes;
     }
     for kind in record.mutations.iter().filter_map(|it| it.kind.as_ref()) {

@@ -1,12 +1,14 @@
-//! Lets streams catch up while one of their pins blocks writers (FOLD-K5).
+//! Checks that the pins of streams neither block the streams nor keep files for nothing (FOLD-K5).
 use super::{Site, create, drain, sites};
 use dfs_fs::v1::{self, PinId};
-use dfs_fs::{Code, Refusal};
+use dfs_fs::{Code, Refusal, When};
 use dfs_sim::quiet_with;
 use std::time::Duration;
 
 /// The primary compares the pins with their budgets every second.
 const MEASURED: Duration = Duration::from_secs(3);
+/// A stream moves its pins past other changes every 10 s.
+const PASSED: Duration = Duration::from_secs(15);
 
 async fn write_later(site: &Site) -> Result<u64, Refusal> {
     site.fs.env().sleep(MEASURED).await;
@@ -40,5 +42,29 @@ fn a_pin_that_blocks_writers_lets_all_streams_catch_up() {
         Box::pin(stream.reopen()).await.unwrap();
         drain(&mut stream, &own).await;
         write_later(target).await.unwrap();
+    });
+}
+
+#[test]
+fn an_idle_stream_keeps_no_files_that_the_cluster_has_collected() {
+    quiet_with(6, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "idle").await;
+        let (mut stream, [source, _]) = (create(&sites, false).await, &sites);
+        let large = format!("mkdir ^d, put ^d/large {}, rm ^d", "x".repeat(100_000));
+        source.run_all(&large).await;
+        // The first deletion of the history lets the cluster collect the directory.
+        let mut kept = Vec::new();
+        for _ in 0..3 {
+            processes.sleep(PASSED).await;
+            drain(&mut stream, &sites).await;
+            let head = source.fs.resolve(When::Head).await.unwrap().lsn;
+            let space = Box::pin(source.fs.space_of_all(head)).await.unwrap();
+            kept.extend(space.value.pin_costs);
+            source.fs.forget_history(head).await.unwrap();
+        }
+        assert_eq!(kept, []);
+        let space = Box::pin(source.fs.space_of_all(0)).await.unwrap().value;
+        assert_eq!(space.live.extents + space.history.extents, 0);
     });
 }
