@@ -460,6 +460,12 @@ impl Stream {
     async fn round(&mut self, most: u64) -> Result<StreamProgress, Refusal> {
         let mut progress = StreamProgress::default();
         Box::pin(self.read_feeds()).await?;
+        // A full cluster refuses the next change, and can free its files only after its pin has passed their removal.
+        if let Some((side, _)) = self.earliest()
+            && self.end(side.other()).backlog.first().is_none()
+        {
+            Box::pin(self.move_pin_if_due(side.other())).await?;
+        }
         let mut left = most;
         while left > 0 {
             let Some((side, change)) = self.earliest() else {
@@ -493,13 +499,18 @@ impl Stream {
             self.forget_refusals();
         }
         for side in Side::BOTH {
-            let end = self.end(side);
-            if end.is_due() || (end.stored.is_stopped && !self.is_stopped) {
-                self.position.step += 1;
-                Box::pin(self.store_position(side)).await?;
-            }
+            Box::pin(self.move_pin_if_due(side)).await?;
         }
         Ok(progress)
+    }
+
+    async fn move_pin_if_due(&mut self, side: Side) -> Result<(), Refusal> {
+        let end = self.end(side);
+        if end.is_due() || (end.stored.is_stopped && !self.is_stopped) {
+            self.position.step += 1;
+            Box::pin(self.store_position(side)).await?;
+        }
+        Ok(())
     }
 
     /// Moves the cursor past a change that was handled. Returns 1 if it counts as sent, and else 0.

@@ -42,7 +42,8 @@ pub(super) struct End {
     /// Since the pin was moved, changes were handled, or changes that are not sent were passed.
     has_news: bool,
     has_passed: bool,
-    moved_us: u64,
+    /// From this time on, changes that were only passed are a reason to move the pin.
+    passes_from_us: u64,
 }
 
 /// Returns the pin of a stream that can continue.
@@ -92,7 +93,7 @@ impl End {
             unread: cursor,
             has_news: false,
             has_passed: false,
-            moved_us: 0,
+            passes_from_us: 0,
             fs,
         })
     }
@@ -142,7 +143,8 @@ impl End {
     pub(super) async fn begin(&mut self) -> Result<(), Refusal> {
         let lsn = self.kept_lsn(self.cursor);
         let top = Box::pin(self.fs.stat_itself(&self.top, When::Lsn(lsn))).await?;
-        self.top_inode = top.inode;
+        // A stream that fails is opened again and again, and must still move its pins.
+        (self.top_inode, self.passes_from_us) = (top.inode, 0);
         self.unread = FeedCursor {
             lsn: lsn + 1,
             ..FeedCursor::default()
@@ -214,7 +216,7 @@ impl End {
             false => self.stored.source,
         };
         let (old, new) = (stored.unwrap_or_default(), self.cursor);
-        let may_pass = self.fs.env().elapsed_us() >= self.moved_us + PASS_CHANGES_EVERY_US;
+        let may_pass = self.fs.env().elapsed_us() >= self.passes_from_us;
         self.has_news
             || (self.has_passed && may_pass)
             || new.lsn >= old.lsn + PASS_RECORDS
@@ -225,7 +227,7 @@ impl End {
     pub(super) fn moved(&mut self, version: u64, position: v1::StreamPosition) {
         (self.version, self.stored) = (version, position);
         (self.has_news, self.has_passed) = (false, false);
-        self.moved_us = self.fs.env().elapsed_us();
+        self.passes_from_us = self.fs.env().elapsed_us() + PASS_CHANGES_EVERY_US;
     }
 
     /// Returns the entry that has a name in the state that was read.

@@ -10,6 +10,10 @@ const MEASURED: Duration = Duration::from_secs(3);
 /// A stream moves its pins past other changes every 10 s.
 const PASSED: Duration = Duration::from_secs(15);
 
+fn pin_of(site: &Site) -> PinId {
+    PinId::of_stream(&site.top)
+}
+
 async fn write_later(site: &Site) -> Result<u64, Refusal> {
     site.fs.env().sleep(MEASURED).await;
     site.run("put ^later 1").await
@@ -32,8 +36,7 @@ fn a_pin_that_blocks_writers_lets_all_streams_catch_up() {
         let large = format!("put ^large {}", "x".repeat(100_000));
         target.run_all(&large).await;
         let last = target.run("rm ^large").await.unwrap();
-        let id = PinId::of_stream(&target.top);
-        target.fs.set_pin(&id, options).await.unwrap();
+        target.fs.set_pin(&pin_of(target), options).await.unwrap();
         target.fs.forget_history(last).await.unwrap();
         let refusal = write_later(target).await.unwrap_err();
         assert_eq!(refusal.code(), Code::NoSpace, "{refusal}");
@@ -66,5 +69,27 @@ fn an_idle_stream_keeps_no_files_that_the_cluster_has_collected() {
         assert_eq!(kept, []);
         let space = Box::pin(source.fs.space_of_all(0)).await.unwrap().value;
         assert_eq!(space.live.extents + space.history.extents, 0);
+    });
+}
+
+#[test]
+fn a_target_that_refuses_a_change_gets_its_pin_past_other_changes() {
+    quiet_with(7, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "refused").await;
+        let (mut stream, [source, target]) = (create(&sites, false).await, &sites);
+        let quota = v1::QuotaChange {
+            bytes_max: Some(1),
+            entries_max: None,
+        };
+        let top = target.at(".");
+        Box::pin(target.fs.set_quota(&top, quota)).await.unwrap();
+        drain(&mut stream, &sites).await;
+        source.run_all("put waiting 22").await;
+        let passed = target.run("put ^own 1").await.unwrap();
+        Box::pin(stream.reopen()).await.unwrap();
+        Box::pin(stream.advance(1)).await.unwrap_err();
+        let pin = target.fs.pin(&pin_of(target)).await.unwrap().value.pin;
+        assert!(pin.unwrap().lsn >= passed);
     });
 }

@@ -229,6 +229,9 @@ fn a_process_that_is_refused_after_a_take_over_does_not_stop_its_successor() {
         let sites = sites(&clients, "taken").await;
         let (mut former, [source, target]) = (create(&sites, true).await, &sites);
         target.limit(1).await;
+        // It has just moved its pins, so it does not move them again before the next change.
+        target.run_all("put ^other 1").await;
+        advance(&mut former).await;
         // For a large file it asks for the limit, before a step could show that it has lost the stream.
         source.put("file", piece(b'a', 65 * MIB)).await;
         let mut successor = open(&sites).await;
