@@ -1,4 +1,5 @@
 //! `dfsctl gc run`: shows which extents are unused, and can delete history when a disk is full.
+mod budgets;
 mod report;
 
 use crate::commands::log_confirm::HELD_FROM_US;
@@ -56,7 +57,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let floor_lsn = until.map_or(0, |until| until.lsn);
     let Seen {
         lsn, value: sums, ..
-    } = fs.space_of_all(floor_lsn).await?;
+    } = Box::pin(budgets::space_without(call, fs, floor_lsn)).await?;
     if sums.is_rough {
         call.messages.note(
             "these sums are rough, and count files below removed directories as live: exact ones need the role administer, \

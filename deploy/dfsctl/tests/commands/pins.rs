@@ -49,7 +49,12 @@ async fn a_pin_beyond_its_budget_blocks_writers_until_the_advice_is_followed() {
     let begun = made.expect("made").lsn;
     put(&system, b'b', "/f");
     let said = system.run(["gc", "run", "--keep", "0s", "-y"]).stderr;
-    assert!(said.contains("consumer/indexer"), "{said}");
+    let warning = "so changes of files are refused\n  do: let it catch up first";
+    assert!(said.contains(warning), "{said}");
+    assert!(
+        said.contains("set consumer/indexer --budget 1MiB"),
+        "{said}"
+    );
     assert_eq!(
         system.ok(["cat", &format!("/f@{begun}")]),
         "a".repeat(BYTES)
