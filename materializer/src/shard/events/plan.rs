@@ -244,10 +244,11 @@ fn makes_room(planning: Planning<'_>, request: &v1::Mutate) -> bool {
         return !matches!(op.change, Some(v1::change_pin::Change::Create(_)));
     }
     if let Some(Op::ChangeObject(op)) = &request.op {
-        return matches!(
-            op.change,
-            Some(Change::Delete(_) | Change::AbortUpload(_) | Change::Expire(_))
-        );
+        return match &op.change {
+            Some(Change::Delete(_) | Change::AbortUpload(_) | Change::Expire(_)) => true,
+            Some(Change::Lock(op)) => op.change == Some(v1::lock_object::Change::LegalHold(false)),
+            _ => false,
+        };
     }
     matches!(
         request.op,
@@ -268,17 +269,31 @@ mod tests {
     use dfs_wire::v1::{self, mutate::Op};
 
     #[test]
-    fn a_job_can_be_cancelled_on_full_disks() {
-        let cancel = v1::Mutate {
-            op: Some(Op::CancelJob(v1::CancelJob::default())),
-            ..v1::Mutate::default()
-        };
+    fn jobs_and_legal_holds_can_be_ended_on_full_disks() {
         let alone = Alone::new();
         let planning = Planning {
             overlay: &alone.overlay,
             folded: alone.snapshot(),
         };
-        assert!(super::makes_room(planning, &cancel));
+        let makes_room = |op| {
+            let request = v1::Mutate {
+                op: Some(op),
+                ..v1::Mutate::default()
+            };
+            super::makes_room(planning, &request)
+        };
+        assert!(makes_room(Op::CancelJob(v1::CancelJob::default())));
+        for is_set in [false, true] {
+            let lock = v1::LockObject {
+                change: Some(v1::lock_object::Change::LegalHold(is_set)),
+                ..v1::LockObject::default()
+            };
+            let change = v1::ChangeObject {
+                change: Some(v1::change_object::Change::Lock(lock)),
+                ..v1::ChangeObject::default()
+            };
+            assert_eq!(makes_room(Op::ChangeObject(change.into())), !is_set);
+        }
     }
 
     #[test]
