@@ -143,8 +143,9 @@ pub(crate) fn plan_duty(
     context: &Context<'_>,
 ) -> Result<Option<Planned>, Unplanned> {
     let pin = planning.pin(&duty.id)?;
-    // Both duties may give up a part of the past.
-    let Some(pin) = pin.filter(|_| !context.settings.safe_mode) else {
+    // Both duties may give up a part of the past. The end of a block does not.
+    let is_block = |it: &v1::NamedPin| it.blocks_writers && it.policy() == PinPolicy::Block;
+    let Some(pin) = pin.filter(|it| !context.settings.safe_mode || is_block(it)) else {
         return Ok(None);
     };
     let mutations = match duty.due {

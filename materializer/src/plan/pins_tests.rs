@@ -417,7 +417,12 @@ fn each_policy_acts_beyond_the_budget_and_leaves_a_trace() {
     }
     let blocking = |rig: &Rig| state::pins::blocking(rig.alone.snapshot()).unwrap();
     assert_eq!(blocking(&rig), Some(id("consumer/block")));
-    assert!(rig.measured("consumer/block", 100));
+    // Safe mode lets a block end, but not begin.
+    for (used_bytes, acts) in [(100, true), (101, false)] {
+        rig.alone.settings.safe_mode = true;
+        assert_eq!(rig.measured("consumer/block", used_bytes), acts);
+    }
+    rig.alone.settings.safe_mode = false;
     assert_eq!(blocking(&rig), None);
     rig.act(unpin("consumer/block"));
 
