@@ -50,6 +50,8 @@ pub struct WriteOptions {
 pub(crate) enum For {
     /// They are the whole content of a file, with this redundancy, or else with that of its directory.
     New(Option<v1::Redundancy>),
+    /// They are the whole content of a file that may be a part of an upload, so even a few bytes are stored in extents.
+    Part,
     /// They are added to a file, and stored like its other bytes.
     Existing,
 }
@@ -76,12 +78,24 @@ impl Fs {
         source: Source,
         options: WriteOptions,
     ) -> Result<Committed, Refusal> {
+        let purpose = For::New(options.redundancy);
+        self.write_for(at, source, options, purpose).await
+    }
+
+    /// Like [`write`](Fs::write), but `purpose` says how the bytes are stored.
+    pub(crate) async fn write_for(
+        &self,
+        at: &Address,
+        source: Source,
+        options: WriteOptions,
+        purpose: For,
+    ) -> Result<Committed, Refusal> {
         let span = self.shared.dialog.step("fs.write");
         if span.is_kept() {
             span.set("path", at);
         }
         let fs = self.for_mode(options.mode).for_upload();
-        span.covers(Box::pin(fs.write_file(at, source, options)))
+        span.covers(Box::pin(fs.write_file(at, source, options, purpose)))
             .await
     }
 
@@ -90,8 +104,8 @@ impl Fs {
         at: &Address,
         source: Source,
         options: WriteOptions,
+        purpose: For,
     ) -> Result<Committed, Refusal> {
-        let purpose = For::New(options.redundancy);
         let content = self.store(at, source, options.size, purpose).await?;
         let is_guess = self.shared.session.unopened_grant().is_some() && !content.inline.is_empty();
         let mode = match options.create_only {
@@ -196,15 +210,23 @@ impl Fs {
             return Ok(v1::Content::default());
         }
         let mut first = First::default();
+        let inline_max = move |of_cluster: usize| match purpose {
+            For::Part => 0,
+            For::New(_) | For::Existing => of_cluster,
+        };
         let is_unopened = || self.shared.session.unopened_grant().is_some();
         // The settings come with the session, and a small file opens the session itself.
-        if is_unopened() && first.is_all(&mut source, INLINE_BYTES_DEFAULT).await? && is_unopened()
+        if is_unopened()
+            && first
+                .is_all(&mut source, inline_max(INLINE_BYTES_DEFAULT))
+                .await?
+            && is_unopened()
         {
             return Ok(inline(first.parts));
         }
         let settings = self.settings_in_force().await?;
         if first
-            .is_all(&mut source, inline_bytes_max(&settings))
+            .is_all(&mut source, inline_max(inline_bytes_max(&settings)))
             .await?
         {
             return Ok(inline(first.parts));
@@ -212,7 +234,7 @@ impl Fs {
         let storage = Box::pin(self.storage_for(at, purpose)).await?;
         let span = self.shared.dialog.step("fs.store");
         let bounds = Bounds {
-            whole: matches!(purpose, For::New(_)).then_some(at),
+            whole: matches!(purpose, For::New(_) | For::Part).then_some(at),
             give_way_after: None,
         };
         let storing = self.store_in_extents(first.parts, source, size, storage, &settings, bounds);
@@ -220,8 +242,10 @@ impl Fs {
     }
 
     pub(crate) async fn storage_for(&self, at: &Address, purpose: For) -> Result<Storage, Refusal> {
-        let For::New(redundancy) = purpose else {
-            return self.storage_to_add(at).await;
+        let redundancy = match purpose {
+            For::New(redundancy) => redundancy,
+            For::Part => None,
+            For::Existing => return self.storage_to_add(at).await,
         };
         let storage = self.storage_at(at).await?;
         Ok(Storage {

@@ -37,7 +37,7 @@ pub(super) struct Version {
     pub(super) lsn: u64,
     pub(super) entry: Entry,
     /// Sent with the bytes. `None` if S3 knows nothing about the entry.
-    object: Option<v1::ObjectInfo>,
+    pub(super) object: Option<v1::ObjectInfo>,
 }
 
 impl Version {

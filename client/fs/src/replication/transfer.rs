@@ -14,7 +14,7 @@ use super::{Stream, is_of_limit, is_of_limit_or_lock};
 use crate::address::{Address, MAIN_TREE};
 use crate::entry::{Committed, Entry};
 use crate::fs::Fs;
-use crate::ops::write::WriteOptions;
+use crate::ops::write::{For, WriteOptions};
 use crate::ops::write_ranges::Writes;
 use crate::unfinished::{UNFINISHED_PIECE_BYTES, UNFINISHED_PREFIX, is_unfinished};
 use crate::when::When;
@@ -83,7 +83,13 @@ impl Stream {
             size: Some(entry.size),
             ..WriteOptions::default()
         };
-        Box::pin(to.fs.write(&address(to.place)?, source, options)).await
+        // FOLD-O4: an upload is completed from the extents of its parts.
+        let purpose = match version.object.is_some() && entry.extents > 0 {
+            true => For::Part,
+            false => For::New(None),
+        };
+        let at = address(to.place)?;
+        Box::pin(to.fs.write_for(&at, source, options, purpose)).await
     }
 
     /// Returns the unfinished file of the put that has made a version. It has the very extents of `entry`.

@@ -186,6 +186,47 @@ fn versions_and_delete_markers_keep_their_numbers() {
 }
 
 #[test]
+fn an_upload_with_a_small_part_is_completed_in_the_target() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "upload").await;
+        let (mut stream, [source, target]) = (create(&sites, true).await, &sites);
+        let (at, begin) = (source.key("k"), v1::BeginUpload::default());
+        let begun = source
+            .fs
+            .change_object(&at, Change::BeginUpload(begin), None, None);
+        let upload = Box::pin(begun).await.unwrap().value.number;
+        let stored = Box::pin(source.fs.store_part(&at, source_of("few"), None)).await;
+        let part = Change::PutPart(v1::PutPart {
+            upload,
+            number: 1,
+            etag: "p".to_owned(),
+            ..v1::PutPart::default()
+        });
+        let put = source
+            .fs
+            .change_object(&at, part, None, Some(stored.unwrap()));
+        Box::pin(put).await.unwrap();
+        drain(&mut stream, &sites).await;
+
+        let (at, etag) = (target.key("k"), "p".to_owned());
+        let complete = Change::Put(v1::PutObject {
+            etag: "1".to_owned(),
+            source: Some(v1::put_object::Source::PartsOf(v1::UploadedParts {
+                upload,
+                parts: vec![v1::UploadedPart { number: 1, etag }],
+                may_take_steps: true,
+            })),
+            ..v1::PutObject::default()
+        });
+        let completed = target.fs.change_object(&at, complete, None, None);
+        Box::pin(completed).await.unwrap();
+        assert_eq!(drain_objects(&mut stream, &sites).await, "k=1:");
+        assert_eq!(source.read(&source.at("k"), When::Head).await, "few");
+    });
+}
+
+#[test]
 fn a_new_stream_gives_an_equal_file_its_object() {
     quiet_with(1, |processes, clients| async move {
         processes.until_newest_format().await;
