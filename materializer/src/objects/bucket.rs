@@ -437,12 +437,20 @@ impl<'a, N: Entries> Bucket<'a, N> {
 
     /// Returns the two newest versions that are not current, the newest first.
     pub(crate) fn newest_earlier(&self, key: &str) -> Result<Vec<Version>, N::Stop> {
+        self.earlier_above(key, 0)
+    }
+
+    /// Does the same among the version "null" and those with a higher number than this one.
+    pub(crate) fn earlier_above(&self, key: &str, number: u64) -> Result<Vec<Version>, N::Stop> {
         let path = HiddenPath::of(Area::Versions, key);
         let Some(above) = self.hidden(&path)? else {
             return Ok(Vec::new());
         };
         let directory = self.deepest(&above).inode();
-        let range = names::numbered(&path.stem);
+        let mut range = names::numbered(&path.stem);
+        if number > 0 {
+            range[1] = Ending::of_version(number).after(&path.stem).to_vec();
+        }
         let [from, to] = range.map(|name| keys::entry(self.tree(), directory, &name));
         let mut versions = Vec::new();
         // The first name may be that of the version "null", which can have any age.

@@ -159,3 +159,16 @@ fn new_versions_follow_those_that_were_copied_from_another_cluster() {
         assert!(rig.put("k", "4444") > deleted);
     }
 }
+
+#[test]
+fn a_new_version_follows_a_copied_one_that_is_above_the_current_one() {
+    let mut rig = Rig::new();
+    rig.set_versioning(ENABLED);
+    rig.put("k", "1");
+    rig.alone.act(make("/b/.s3/versions")).unwrap();
+    let copied = format!("/b/.s3/versions/k!{:016x}", !5000u64);
+    write(&mut rig, &copied, b"22");
+    rig.put("k", "333");
+    let sizes: Vec<u64> = versions(&rig).iter().map(|it| it.1).collect();
+    assert_eq!(sizes, [3, 2, 1]);
+}

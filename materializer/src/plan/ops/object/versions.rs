@@ -64,9 +64,10 @@ impl Standing {
                 _ => remove(edit, version)?,
             }
         }
-        if newest == 0 && versioning != Versioning::Off {
-            let of_null = self.current().map_or(0, |it| !it.order());
-            newest = newest_earlier_number(edit)?.max(of_null);
+        if versioning != Versioning::Off {
+            // A stream may have brought an earlier version with a higher number than the current one has.
+            let of_current = self.current().map_or(0, |it| !it.order());
+            newest = newest_number(edit, newest)?.max(of_current);
         }
         // FOLD-O4: the record of a numbered version makes an inode after this, so that number is never assigned again.
         let (number, mut info) = (number_above(edit, newest), v1::ObjectInfo::default());
@@ -78,10 +79,10 @@ impl Standing {
     }
 }
 
-/// Returns the number by which the newest earlier version is sorted; 0 if there is none.
-fn newest_earlier_number(edit: &Edit<'_, '_>) -> Result<u64, Unplanned> {
-    let earlier = edit.bucket.newest_earlier(edit.path.key)?;
-    Ok(earlier.first().map_or(0, |it| !it.order()))
+/// Returns the number by which the newest earlier version is sorted, but at least `least`.
+fn newest_number(edit: &Edit<'_, '_>, least: u64) -> Result<u64, Unplanned> {
+    let earlier = edit.bucket.earlier_above(edit.path.key, least)?;
+    Ok(earlier.first().map_or(0, |it| !it.order()).max(least))
 }
 
 /// Returns a new number. The next id is too low only if versions were copied from a cluster that has used more ids.
@@ -120,7 +121,7 @@ fn kept_number(edit: &mut Edit<'_, '_>, version: &Version) -> Result<u64, Unplan
     if is_put || stored.lock.is_some() {
         return Ok(version.info.version);
     }
-    let newest = newest_earlier_number(edit)?;
+    let newest = newest_number(edit, 0)?;
     Ok(match newest > !version.order() {
         true => number_above(edit, newest),
         false => version.info.version,
