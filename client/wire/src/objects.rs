@@ -21,6 +21,9 @@ pub const EVENT_TARGET: &[u8] = b"s3-events";
 pub const POLICY: &str = "dfs.bucket.policy";
 /// The directory in a bucket for versions, uploads, and keys that have no path.
 pub const HIDDEN: &str = ".s3";
+/// The mode of [`HIDDEN`] and of its directories. Users reach them only through requests for objects, which check the place
+/// of the key.
+pub const HIDDEN_MODE: u32 = 0o700;
 /// The directory in [`HIDDEN`] that has the uploads.
 pub const UPLOADS: &str = "uploads";
 
@@ -90,6 +93,13 @@ impl v1::BucketNotification {
 /// Returns true for attributes that only requests for objects show.
 pub fn is_reserved(name: &[u8]) -> bool {
     name == INFO || name.starts_with(SETTINGS.as_bytes())
+}
+
+/// FOLD-O5: returns whether a bucket may use a [`HIDDEN`] that belongs to the user `uid`. Users of a sticky directory do not
+/// trust each other, so none of them may own the versions of the others.
+pub fn may_use_hidden(bucket: v1::Attr, uid: u32) -> bool {
+    const STICKY: u32 = 0o1000;
+    bucket.mode & STICKY == 0 || bucket.uid == uid
 }
 
 /// Returns the path that messages show for a key. It need not be a valid path.

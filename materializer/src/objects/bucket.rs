@@ -7,11 +7,10 @@ use crate::state::rows::Row;
 use crate::state::values::EntryValue;
 use crate::state::walk::{self, Located, Names, Operation};
 use bytes::Bytes;
-use dfs_wire::objects::{EMPTY_ETAG, ENABLED, LIFECYCLE, SUSPENDED, VERSIONING};
+use dfs_wire::objects::{EMPTY_ETAG, ENABLED, LIFECYCLE, SUSPENDED, VERSIONING, may_use_hidden};
 use dfs_wire::{Code, v1};
 use xxhash_rust::xxh3::xxh3_128;
 
-const STICKY: u32 = 0o1000;
 /// Marks the number of a delete marker that has no entry. The counter of inodes and versions never gets this far.
 const IMPLIED_MARKER: u64 = 1 << 62;
 
@@ -403,11 +402,10 @@ impl<'a, N: Entries> Bucket<'a, N> {
         Ok(Some(above))
     }
 
-    /// Users of a sticky directory do not trust each other. None of them may own the versions of the others.
+    /// Refuses a `.s3` that another user may have made in a sticky bucket.
     pub(crate) fn check_hidden(&self, directory: &Spot) -> Result<(), N::Stop> {
-        let v1::Attr { mode, uid, .. } = self.root.attr();
         let is_top = directory.parent == self.root.inode();
-        if !is_top || mode & STICKY == 0 || directory.attr().uid == uid {
+        if !is_top || may_use_hidden(self.root.attr(), directory.attr().uid) {
             return Ok(());
         }
         let why = "the directory `.s3` does not belong to the owner of the bucket";

@@ -50,14 +50,14 @@ impl Version {
             xattrs: self.entry.xattrs.clone(),
         }
     }
+}
 
-    fn attr(&self) -> v1::Attr {
-        v1::Attr {
-            mode: self.entry.mode,
-            uid: self.entry.uid,
-            gid: self.entry.gid,
-            mtime_ns: self.entry.mtime_ns,
-        }
+pub(super) fn attr_of(entry: &Entry) -> v1::Attr {
+    v1::Attr {
+        mode: entry.mode,
+        uid: entry.uid,
+        gid: entry.gid,
+        mtime_ns: entry.mtime_ns,
     }
 }
 
@@ -157,7 +157,7 @@ impl Decision<'_> {
             access: Some(version.access(&to)),
             object: version.object.clone(),
             action: Action::Make {
-                attr: version.attr(),
+                attr: attr_of(&version.entry),
                 version: Box::new(version),
             },
             place: to,
@@ -419,7 +419,7 @@ impl Decision<'_> {
     async fn fill(
         &self,
         node: &Node,
-        version: Version,
+        mut version: Version,
         parts: Parts,
         written: &[Range<u64>],
     ) -> Result<Option<Write>, Refusal> {
@@ -427,7 +427,10 @@ impl Decision<'_> {
         else {
             return Ok(None);
         };
-        let (had, mut attr) = (old.attr(), version.attr());
+        if parts.access {
+            Box::pin(self.give_to_bucket(&mut version)).await?;
+        }
+        let (had, mut attr) = (attr_of(&old.entry), attr_of(&version.entry));
         let sets_access = parts.access && !old.entry.has_permissions_of(&version.entry);
         let sets_xattrs = parts.xattrs && old.entry.xattrs != version.entry.xattrs;
         if !sets_access {

@@ -7,6 +7,7 @@ use dfs_wire::{Code, Refusal};
 use super::Side;
 use super::contents::winner_and_loser;
 use super::end::place_of;
+use super::hidden::looks_hidden;
 use super::names::{Arrival, Decision, Placing};
 use super::nodes::Node;
 use super::rights::stay_apart;
@@ -53,6 +54,9 @@ impl Decision<'_> {
             };
         }
         let Some(found) = self.end(other).entry_at(&to).await? else {
+            if let Arrival::New(version) = &mut placing.arrival {
+                Box::pin(self.give_to_bucket(version)).await?;
+            }
             return Ok(Some(self.arrive(placing, to, None)));
         };
         let taken = self.node_of(other, found).await?;
@@ -161,7 +165,7 @@ impl Decision<'_> {
             && are_alike(&placing.own, &taken)
             && self.partner(taken.side, taken.inode()).await?.is_none()
             && let Some(names) = Box::pin(self.same_names(&placing.own, &taken)).await?
-            && !Box::pin(self.join_opens(&placing.own, &taken)).await?
+            && Box::pin(self.may_join(&placing.own, &taken)).await?
             && let is_copy = Box::pin(self.are_copies(&placing.own, &taken)).await?
             && (is_copy
                 || !self.end(taken.side).sends()
@@ -172,7 +176,9 @@ impl Decision<'_> {
             return Box::pin(self.join(placing, taken, is_copy)).await;
         }
         let is_moved_later = self.is_moved_later(side, taken.inode()).await?;
-        if placing.may_wait && (waiting.parts.names || !is_moved_later) {
+        // S3 would make a second `.s3` while the first one is aside.
+        let must_stay = taken.entry.as_ref().is_some_and(looks_hidden);
+        if placing.may_wait && (waiting.parts.names || !is_moved_later || must_stay) {
             return Ok(None);
         }
         Box::pin(self.check_ring(&taken)).await?;
@@ -184,6 +190,12 @@ impl Decision<'_> {
             Box::pin(self.move_aside(&taken, to, parent)).await?
         };
         Ok(Some(write))
+    }
+
+    /// Returns false if making one directory of two could open one of them.
+    async fn may_join(&self, own: &Node, taken: &Node) -> Result<bool, Refusal> {
+        Ok(Box::pin(self.are_hidden(own, taken)).await?
+            || !(stay_apart(own, taken) || Box::pin(self.join_opens(own, taken)).await?))
     }
 
     /// Returns the names of `taken`, if they are those of `own`. The row in the target of a one-way stream may lack some.
@@ -343,12 +355,11 @@ fn loser_has_names_outside(own: &Node, taken: &Node) -> bool {
     old.is_file() && old.links as usize > names && (loser.row.partner == 0 || names > 1)
 }
 
-/// Returns whether two entries that were made under the same names can become one.
+/// Returns whether two entries that were made under the same names are of a kind that can become one.
 fn are_alike(one: &Node, other: &Node) -> bool {
     let (Some(first), Some(second)) = (&one.entry, &other.entry) else {
         return false;
     };
     (first.kind, first.special) == (second.kind, second.special)
         && first.link_target == second.link_target
-        && !stay_apart(one, other)
 }

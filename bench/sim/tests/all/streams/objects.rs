@@ -72,6 +72,18 @@ impl Site {
         versions
     }
 
+    async fn enable_versioning(&self) {
+        let (name, value) = ("dfs.bucket.versioning".into(), "Enabled".into());
+        let (top, set) = (self.at("."), vec![v1::Xattr { name, value }]);
+        let enabled = Box::pin(self.fs.set_xattrs(&top, set, Vec::new())).await;
+        enabled.unwrap();
+    }
+
+    async fn owner_of(&self, path: &str) -> u32 {
+        let found = Box::pin(self.fs.stat(&self.at(path), When::Head)).await;
+        found.unwrap().uid
+    }
+
     async fn change_objects_at_random(&self) {
         for _ in 0..10 {
             let key = ["a", "b", "d/a", "d/e/a", "d/"][self.below(5) as usize];
@@ -166,10 +178,7 @@ fn versions_and_delete_markers_keep_their_numbers() {
         let source = &sites[0];
         source.s3_all("PUT d/k 0").await;
         for site in &sites {
-            let (name, value) = ("dfs.bucket.versioning".into(), "Enabled".into());
-            let (top, set) = (site.at("."), vec![v1::Xattr { name, value }]);
-            let enabled = Box::pin(site.fs.set_xattrs(&top, set, Vec::new())).await;
-            enabled.unwrap();
+            site.enable_versioning().await;
         }
         source.s3_all("PUT d/k 1").await;
         let mut stream = create(&sites, false).await;
@@ -223,6 +232,60 @@ fn an_upload_with_a_small_part_is_completed_in_the_target() {
         Box::pin(completed).await.unwrap();
         assert_eq!(drain_objects(&mut stream, &sites).await, "k=1:");
         assert_eq!(source.read(&source.at("k"), When::Head).await, "few");
+    });
+}
+
+/// FS-F22
+#[test]
+fn the_hidden_directory_belongs_to_the_owner_of_each_bucket() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        for (is_two_way, of_target, expected) in [
+            (false, "", "k=2: k=1:"),
+            (true, "PUT j 3, PUT j 4", "j=4: j=3: k=2: k=1:"),
+        ] {
+            let sites = sites(&clients, &format!("owners-{is_two_way}")).await;
+            for (site, owner) in sites.iter().zip([1001, 1002]) {
+                site.enable_versioning().await;
+                site.run_all(&format!("chown . {owner}, mode . 1777")).await;
+            }
+            let (mut stream, [source, target]) = (create(&sites, is_two_way).await, &sites);
+            source.s3_all("PUT k 1, PUT k 2").await;
+            target.s3_all(of_target).await;
+            assert_eq!(drain_objects(&mut stream, &sites).await, expected);
+            for mode in ["mode .s3 750", "mode .s3 700"] {
+                source.run_all(mode).await;
+                drain(&mut stream, &sites).await;
+            }
+            for (site, owner) in sites.iter().zip([1001, 1002]) {
+                assert_eq!(site.owner_of(".s3").await, owner);
+                assert_eq!(site.owner_of(".s3/versions").await, owner);
+            }
+        }
+
+        let sites = sites(&clients, "planted").await;
+        let [source, target] = &sites;
+        source
+            .run_all("mkdir .s3, mode .s3 700, chown .s3 1005")
+            .await;
+        drain(&mut create(&sites, false).await, &sites).await;
+        assert_eq!(target.owner_of(".s3").await, 1005);
+    });
+}
+
+#[test]
+fn a_hidden_directory_that_was_removed_again_moves_no_other_one_aside() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "again").await;
+        let (mut stream, [source, target]) = (create(&sites, true).await, &sites);
+        source.s3_all("PUT a//a 1").await;
+        target.s3_all("PUT b//b 2, DELETE b//b, PUT c//c 3").await;
+        assert_eq!(drain_objects(&mut stream, &sites).await, "a//a=1: c//c=3:");
+        for event in source.events().await {
+            let path = String::from_utf8_lossy(&event.path_after);
+            assert!(!path.contains(".conflict-"), "{path}");
+        }
     });
 }
 

@@ -13,7 +13,7 @@ use crate::state::values::EntryValue;
 use crate::state::walk::Located;
 use crate::view::Keyspace;
 use bytes::Bytes;
-use dfs_wire::objects::ObjectDone;
+use dfs_wire::objects::{HIDDEN_MODE, ObjectDone};
 use dfs_wire::v1::mutation::Kind;
 use dfs_wire::{Code, v1};
 use std::collections::BTreeMap;
@@ -21,8 +21,6 @@ use std::collections::BTreeMap;
 const GROUP_BITS: u32 = 0o070;
 const OTHER_BITS: u32 = 0o007;
 const SEARCH_BITS: u32 = 0o111;
-/// Users reach the hidden directory only through requests for objects, which check the place of the key.
-pub(super) const HIDDEN_MODE: u32 = 0o700;
 
 /// A place for an entry.
 pub(super) struct Target {

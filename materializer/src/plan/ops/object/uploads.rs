@@ -1,10 +1,10 @@
 //! Begins and ends uploads. An upload is a hidden directory, and each part is a file in it (FOLD-O4).
-use super::edit::{Edit, HIDDEN_MODE, Target};
+use super::edit::{Edit, Target};
 use super::{locks, sources};
 use crate::objects::Version;
 use crate::objects::names::{self, Area, Ending};
 use crate::plan::Unplanned;
-use dfs_wire::objects::{ObjectDone, PARTS_MAX};
+use dfs_wire::objects::{HIDDEN_MODE, ObjectDone, PARTS_MAX};
 use dfs_wire::{Code, v1};
 
 pub(super) fn find(edit: &Edit<'_, '_>, number: u64) -> Result<Version, Unplanned> {
