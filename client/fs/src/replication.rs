@@ -1,4 +1,4 @@
-//! Replicates a directory to a directory of another cluster, in one direction or in both (FS-F9 to FS-F22).
+//! Replicates a directory to a directory of another cluster, in one direction or in both (FS-F9 to FS-F23).
 //!
 //! The stream reads the feeds of both clusters, and handles the earliest waiting change first. So every change that waits in
 //! the receiving cluster is a later one, which its sender did not know. `deploy/docs/streams.md` has the rule for these.
@@ -8,7 +8,7 @@
 //! - `nodes.rs`: the rows that say which inodes are the same entry, and where they are
 //! - `names.rs`, `obstacles.rs`, `contents.rs`: decide the next write for a change; `ahead.rs`: reads for them
 //! - `objects.rs`: adds what S3 knows about an entry to such a write
-//! - `hidden.rs`: leaves `.s3` to the owner of each bucket
+//! - `hidden.rs`: leaves `.s3` to the owner of each bucket; `versions.rs`: keeps two versions that meet at one key
 //! - `rights.rs`: keeps a conflict from opening an entry; `own_entries.rs`: does so for those that only one cluster has
 //! - `write.rs`: makes it one record with the cursors (FOLD-V2); `run.rs`: sends several writes together
 //! - `transfer.rs`: brings the bytes of a file to the other cluster; `saving.rs`: continues that after an interruption
@@ -39,6 +39,7 @@ mod saving;
 mod spool;
 mod stop;
 mod transfer;
+mod versions;
 mod write;
 
 use std::path::PathBuf;

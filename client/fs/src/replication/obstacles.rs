@@ -160,6 +160,15 @@ impl Decision<'_> {
         if is_replaced && waiting.latest_us.is_none() && !taken.is_directory() {
             return Ok(Some(self.arrive(placing, to, Some(&taken))));
         }
+        let is_moved_later = self.is_moved_later(side, taken.inode()).await?;
+        // A version that is about to leave must not push another one out.
+        let is_leaving = is_moved_later && waiting.latest_us.is_none();
+        if !placing.may_wait
+            && !is_leaving
+            && let Some(write) = Box::pin(self.keep_both_versions(&placing.own, &taken)).await?
+        {
+            return Ok(Some(write));
+        }
         if matches!(placing.arrival, Arrival::New(_))
             && !placing.may_wait
             && are_alike(&placing.own, &taken)
@@ -175,7 +184,6 @@ impl Decision<'_> {
             taken.row.places = names;
             return Box::pin(self.join(placing, taken, is_copy)).await;
         }
-        let is_moved_later = self.is_moved_later(side, taken.inode()).await?;
         // S3 would make a second `.s3` while the first one is aside.
         let must_stay = taken.entry.as_ref().is_some_and(looks_hidden);
         if placing.may_wait && (waiting.parts.names || !is_moved_later || must_stay) {

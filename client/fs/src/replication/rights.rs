@@ -7,8 +7,10 @@ use super::nodes::Node;
 use super::write::{Action, Write};
 use crate::entry::Entry;
 
+pub(super) const GROUP_AND_OTHERS: u32 = 0o077;
+
 /// Returns the write that gives an entry a mode in both clusters.
-fn with_mode(node: &Node, mode: u32) -> Option<Write> {
+pub(super) fn with_mode(node: &Node, mode: u32) -> Option<Write> {
     let place = node.row.places.first()?.clone();
     Some(Write {
         is_sent: true,
@@ -51,7 +53,6 @@ pub(super) fn reopens(own: &Node, change: &Change, earlier: &Entry, partner: &No
 /// Closes a directory to the users whom `limit` may keep out. Only root stays if the owners differ too, because an owner can
 /// open it again.
 pub(super) fn limited_by(mut directory: Entry, limit: &Entry) -> Entry {
-    const GROUP_AND_OTHERS: u32 = 0o077;
     directory.mode &= limit.mode | !GROUP_AND_OTHERS;
     if limit.may_hide_more_than(&directory) {
         directory.mode &= !GROUP_AND_OTHERS;

@@ -35,6 +35,10 @@ pub(super) enum Action {
         attr: v1::Attr,
         version: Box<Version>,
     },
+    /// Makes a directory that has no partner yet.
+    MakeDirectory {
+        attr: v1::Attr,
+    },
     /// Writes the bytes of a version: all of them, or these ranges.
     Fill {
         attr: v1::Attr,
@@ -483,6 +487,7 @@ impl Stream {
                     Box::pin(self.send_whole(&version, to)).await
                 }
             },
+            Action::MakeDirectory { attr } => Box::pin(fs.make_directory(at, attr, false)).await,
             Action::Fill {
                 attr,
                 version,

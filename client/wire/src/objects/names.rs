@@ -177,6 +177,17 @@ pub fn parse(name: &[u8]) -> Option<(String, Ending)> {
     is_exact.then_some((key, ending))
 }
 
+/// Does the same for all names of a path below the directory of an [`Area`].
+pub fn parse_path(names: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Option<(String, Ending)> {
+    let (mut key, mut ending) = (String::new(), Ending::More);
+    for name in names {
+        let (part, next) = parse(name.as_ref()).filter(|_| ending == Ending::More)?;
+        key.push_str(&part);
+        ending = next;
+    }
+    Some((key, ending))
+}
+
 /// Returns the rest of a key after the directory `top`, if `path` has this key in [`Area::Keys`] of a bucket above `top`.
 pub fn hidden_key_below(top: &[u8], path: &[u8]) -> Option<String> {
     let pairs = shards::names(top).zip(shards::names(path));
@@ -185,12 +196,7 @@ pub fn hidden_key_below(top: &[u8], path: &[u8]) -> Option<String> {
     if names.next()? != HIDDEN.as_bytes() || names.next()? != Area::Keys.name().as_bytes() {
         return None;
     }
-    let (mut key, mut ending) = (String::new(), Ending::More);
-    for name in names {
-        let (part, next) = parse(name).filter(|_| ending == Ending::More)?;
-        key.push_str(&part);
-        ending = next;
-    }
+    let (key, ending) = parse_path(names)?;
     let mut rest = key.as_str();
     for name in shards::names(top).skip(bucket_depth) {
         rest = rest

@@ -5,7 +5,7 @@ use super::{
 };
 use dfs_fs::v1::change_object::Change;
 use dfs_fs::v1::object_request::Wanted;
-use dfs_fs::{ObjectAddress, Stream, StreamEnd, source_of, v1};
+use dfs_fs::{Fs, ObjectAddress, Stream, StreamEnd, source_of, v1};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 impl Site {
@@ -14,7 +14,8 @@ impl Site {
         ObjectAddress { bucket, key }
     }
 
-    /// Runs `PUT KEY TEXT`, `TAG KEY TEXT`, `DELETE KEY`, `DELETE KEY VERSION`, or a command for files.
+    /// Runs `PUT KEY TEXT`, `TAG KEY TEXT`, `DELETE KEY`, `DELETE KEY VERSION`, or a command for files. The version
+    /// `first` is the first one that the bucket lists.
     async fn s3(&self, command: &str) -> bool {
         let words: Vec<&str> = command.split(' ').collect();
         let (at, text) = (self.key(words[1]), (*words.last().unwrap()).to_owned());
@@ -35,7 +36,12 @@ impl Site {
                 tags: text.into(),
             }),
             "DELETE" => Change::Delete(v1::DeleteObject {
-                version: text.parse().ok(),
+                version: match text.as_str() {
+                    "first" => {
+                        (self.listed().await.first()).map(|it| it.info.clone().unwrap().version)
+                    }
+                    number => number.parse().ok(),
+                },
                 ..v1::DeleteObject::default()
             }),
             _ => return self.run(command).await.is_ok(),
@@ -50,17 +56,22 @@ impl Site {
         }
     }
 
-    /// Returns all versions. The ETags of files that S3 has not written come from their inodes, and are left out. No
-    /// test uploads parts, so only these end with `-1`.
-    async fn versions(&self) -> Vec<(String, v1::ObjectInfo)> {
+    async fn listed(&self) -> Vec<v1::Object> {
         let list = v1::ListObjects {
             set: v1::ObjectSet::Versions as i32,
             limit: 1000,
             ..v1::ListObjects::default()
         };
-        let (all, mut versions) = (self.key(""), Vec::new());
+        let all = self.key("");
         let page = Box::pin(self.fs.objects(&all, When::Head, Wanted::List(list))).await;
-        for listed in page.unwrap().value.objects {
+        page.unwrap().value.objects
+    }
+
+    /// Returns all versions. The ETags of files that S3 has not written come from their inodes, and are left out. No
+    /// caller uploads parts, so only these end with `-1`.
+    async fn versions(&self) -> Vec<(String, v1::ObjectInfo)> {
+        let mut versions = Vec::new();
+        for listed in self.listed().await {
             let (at, number) = (self.key(&listed.key), listed.info.unwrap().version);
             let found = Box::pin(self.fs.object(&at, When::Head, Some(number), None)).await;
             let mut info = found.unwrap().value.objects.remove(0).info.unwrap();
@@ -88,12 +99,13 @@ impl Site {
         for _ in 0..10 {
             let key = ["a", "b", "d/a", "d/e/a", "d/"][self.below(5) as usize];
             let number = self.below(1 << 30);
-            let command = match self.below(12) {
+            let command = match self.below(13) {
                 0..=2 => format!("PUT {key} {number}"),
                 3..=6 => format!("TAG {key} {number}"),
                 7 | 8 => format!("DELETE {key}"),
                 9 => format!("append {key} {number}"),
                 10 => format!("chmod {key} {number}"),
+                11 => "DELETE a first".to_owned(),
                 _ => format!("mv {key} b"),
             };
             let is_done = self.s3(&command).await;
@@ -102,11 +114,29 @@ impl Site {
     }
 }
 
+/// FOLD-O4: leaves out the implied markers, which have bit 62, and the numbers and places of entries that no put has written.
+fn without_inodes(mut versions: Vec<(String, v1::ObjectInfo)>) -> Vec<(String, v1::ObjectInfo)> {
+    versions.retain(|(_, info)| info.version >> 62 == 0);
+    for (_, info) in &mut versions {
+        if info.details.is_empty() && !info.is_delete_marker {
+            info.version = 0;
+        }
+    }
+    versions.sort_by_key(|(key, info)| {
+        let unnumbered = (info.version == 0).then(|| format!("{info:?}"));
+        (key.clone(), unnumbered)
+    });
+    versions
+}
+
 /// Sends all changes, and returns the versions, which both ends must have. Each is shown as `KEY=ETAG:TAGS`.
 async fn drain_objects(stream: &mut Stream, sites: &[Site; 2]) -> String {
     drain(stream, sites).await;
     let versions = sites[0].versions().await;
-    assert_eq!(versions, sites[1].versions().await);
+    assert_eq!(
+        without_inodes(versions.clone()),
+        without_inodes(sites[1].versions().await)
+    );
     let shown = versions.iter().map(|(key, info)| {
         let etag = info.etag.get(..3).unwrap_or(&info.etag);
         format!("{key}={etag}:{}", String::from_utf8_lossy(&info.tags))
@@ -153,20 +183,107 @@ const CASES: [[&str; 4]; 20] = [
     ["PUT k 1", "PUT k 2", "PUT k 3", "k=3:"],
 ];
 
+/// The same for buckets with versioning (FS-F23).
+const VERSION_CASES: [[&str; 4]; 8] = [
+    [
+        "PUT k 1, PUT k 2",
+        "DELETE k first",
+        "PUT k 3",
+        "k=3: k=2: k=1:",
+    ],
+    [
+        "PUT k 1, PUT k 2",
+        "PUT k 3",
+        "DELETE k first",
+        "k=3: k=2: k=1:",
+    ],
+    [
+        "PUT k 1, DELETE k",
+        "DELETE k first",
+        "PUT k 2",
+        "k=2: k=1:",
+    ],
+    [
+        "PUT k 1, DELETE k",
+        "PUT k 2",
+        "DELETE k first",
+        "k=2: k=1:",
+    ],
+    ["PUT k 1", "PUT k 2", "PUT k 3", "k=3: k=2: k=1:"],
+    ["", "PUT d/k 1", "PUT d/k 2", "d/k=2: d/k=1:"],
+    ["", "PUT a//k 1", "PUT a//k 2", "a//k=2: a//k=1:"],
+    // Both ends are in the same cluster, so only these moves can give two versions the same id.
+    [
+        "mkdir .s3/versions",
+        "PUT k 1, mv k .s3/versions/k!fffffffffffffffd, PUT k 2",
+        "PUT k 3, mv k .s3/versions/k!fffffffffffffffd, PUT k 4",
+        "k=4: k=2: k=3: k=1:",
+    ],
+];
+
+async fn check_case(sites: &[Site; 2], case: [&str; 4]) {
+    println!("{case:?}");
+    let [sent, of_source, of_target, expected] = case;
+    sites[0].s3_all(sent).await;
+    let mut stream = create(sites, true).await;
+    drain_objects(&mut stream, sites).await;
+    sites[0].s3_all(of_source).await;
+    sites[1].s3_all(of_target).await;
+    assert_eq!(drain_objects(&mut stream, sites).await, expected);
+}
+
+async fn versioned_sites(clients: &[Fs], name: &str) -> [Site; 2] {
+    let sites = sites(clients, name).await;
+    for site in &sites {
+        site.enable_versioning().await;
+    }
+    sites
+}
+
 #[test]
 fn both_ends_have_the_same_objects_after_a_conflict() {
     quiet_with(1, |processes, clients| async move {
         processes.until_newest_format().await;
-        for (number, case @ [sent, of_source, of_target, expected]) in CASES.iter().enumerate() {
-            println!("{case:?}");
+        for (number, case) in CASES.into_iter().enumerate() {
             let sites = sites(&clients, &format!("objects-{number}")).await;
-            sites[0].s3_all(sent).await;
-            let mut stream = create(&sites, true).await;
-            drain_objects(&mut stream, &sites).await;
-            sites[0].s3_all(of_source).await;
-            sites[1].s3_all(of_target).await;
-            assert_eq!(drain_objects(&mut stream, &sites).await, *expected);
+            Box::pin(check_case(&sites, case)).await;
         }
+    });
+}
+
+#[test]
+fn two_versions_that_meet_are_both_kept() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        for (number, case) in VERSION_CASES.into_iter().enumerate() {
+            let sites = versioned_sites(&clients, &format!("meeting-{number}")).await;
+            Box::pin(check_case(&sites, case)).await;
+        }
+
+        let sites = versioned_sites(&clients, "protected").await;
+        let (sent, expected) = ("mkdir d, mode d 700", "d/=d41: d/k=2: d/k=1:");
+        Box::pin(check_case(
+            &sites,
+            [sent, "PUT d/k 1", "PUT d/k 2", expected],
+        ))
+        .await;
+        let at = sites[1].at(".s3/versions");
+        let listed = Box::pin(sites[1].fs.list(&at, When::Head, b"", 0)).await;
+        assert_eq!(listed.unwrap().value.entries[0].mode, 0o600);
+    });
+}
+
+#[test]
+fn the_source_of_a_one_way_stream_wins_a_key_and_removes_no_version() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = versioned_sites(&clients, "one-way").await;
+        let (mut stream, [source, target]) = (create(&sites, false).await, &sites);
+        source.s3_all("PUT k 1").await;
+        target.s3_all("PUT k 2").await;
+        assert!(Box::pin(stream.advance(100)).await.unwrap().is_idle);
+        assert_eq!(target.read(&target.at("k"), When::Head).await, "1");
+        assert_eq!(target.versions().await.len(), 2);
     });
 }
 
@@ -244,9 +361,8 @@ fn the_hidden_directory_belongs_to_the_owner_of_each_bucket() {
             (false, "", "k=2: k=1:"),
             (true, "PUT j 3, PUT j 4", "j=4: j=3: k=2: k=1:"),
         ] {
-            let sites = sites(&clients, &format!("owners-{is_two_way}")).await;
+            let sites = versioned_sites(&clients, &format!("owners-{is_two_way}")).await;
             for (site, owner) in sites.iter().zip([1001, 1002]) {
-                site.enable_versioning().await;
                 site.run_all(&format!("chown . {owner}, mode . 1777")).await;
             }
             let (mut stream, [source, target]) = (create(&sites, is_two_way).await, &sites);
@@ -440,11 +556,14 @@ fn a_stream_of_a_prefix_reports_hidden_keys_and_removes_none() {
 
 #[test]
 fn random_changes_of_objects_converge() {
-    for seed in seeds() {
-        println!("seed {seed}");
-        quiet_with(seed, |processes, clients| async move {
+    for (seed, has_versions) in seeds().flat_map(|it| [(it, false), (it, true)]) {
+        println!("seed {seed}, versions: {has_versions}");
+        quiet_with(seed, move |processes, clients| async move {
             processes.until_newest_format().await;
-            let sites = sites(&clients, "random").await;
+            let sites = match has_versions {
+                false => sites(&clients, "random").await,
+                true => versioned_sites(&clients, "random").await,
+            };
             let (mut stream, [source, target]) = (create(&sites, true).await, &sites);
             for _ in 0..ROUNDS {
                 futures::join!(
