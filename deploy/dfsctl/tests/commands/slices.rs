@@ -160,11 +160,13 @@ fn the_wait_includes_a_change_of_the_replica_set() {
             "{shown}"
         );
     }
-    show_retention_without_buckets(&mut host);
+    let mut attempts = 0..3;
+    assert!(attempts.any(|_| shows_retention_without_buckets(&mut host)));
 }
 
-/// Stops both holders of some buckets. The third materializer computes these only after 20 s.
-fn show_retention_without_buckets(host: &mut Host) {
+/// Stops both holders of some buckets. Returns false if the sizes are known: on a busy machine, the third materializer may
+/// have computed these buckets, which it does after 20 s.
+fn shows_retention_without_buckets(host: &mut Host) -> bool {
     until("no materializer has all buckets", || {
         let shown = host
             .system
@@ -186,7 +188,11 @@ fn show_retention_without_buckets(host: &mut Host) {
             .filter(|_| ended.code == 0)
     });
     assert_eq!(shown["retention_seconds"], known["retention_seconds"]);
-    for size in ["history_bytes", "pinned_bytes"] {
-        assert_eq!(shown.get(size), Some(&Value::Null), "{shown}");
+    let sizes = ["history_bytes", "pinned_bytes"].map(|size| shown.get(size));
+    let are_unknown = sizes == [Some(&Value::Null); 2];
+    if !are_unknown {
+        start(host, &["two", "three"]);
+        host.until("all processes run again", is_healthy);
     }
+    are_unknown
 }
