@@ -2,6 +2,7 @@
 //!
 //! The stream reads the feeds of both clusters, and handles the earliest waiting change first. So every change that waits in
 //! the receiving cluster is a later one, which its sender did not know. `deploy/docs/streams.md` has the rule for these.
+//! The writes of the stream itself are passed at once.
 //!
 //! - `end.rs`: one cluster, with its pin and its cursor; `changes.rs`: makes changes of single entries from its events
 //! - `backlog.rs`: the changes that wait; `spool.rs`: keeps most of them on a disk
@@ -446,7 +447,7 @@ impl Stream {
         &mut self.ends[side as usize]
     }
 
-    /// Reads the new changes of both clusters, and handles at most this many of those that wait.
+    /// Reads the new changes of both clusters, and handles at most this many of those that wait. Its own writes do not count.
     ///
     /// # Errors
     /// The errors of [`Stream::open`] and of the writes. `Conflict`: another process has opened the stream. `State`: one of its
@@ -463,21 +464,19 @@ impl Stream {
     async fn round(&mut self, most: u64) -> Result<StreamProgress, Refusal> {
         let mut progress = StreamProgress::default();
         Box::pin(self.read_feeds()).await?;
+        Box::pin(self.pass_own_changes()).await?;
         // A full cluster refuses the next change, and can free its files only after its pin has passed their removal.
-        if let Some((side, _)) = self.earliest()
-            && self.end(side.other()).backlog.first().is_none()
-        {
+        if let Some((side, _)) = self.earliest() {
             Box::pin(self.move_pin_if_due(side.other())).await?;
         }
         let mut left = most;
-        while left > 0 {
-            let Some((side, change)) = self.earliest() else {
+        loop {
+            Box::pin(self.pass_own_changes()).await?;
+            let Some((side, change)) = self.earliest().filter(|_| left > 0) else {
                 break;
             };
             self.attempt = Attempt::default();
-            if change.route != Route::Own {
-                Box::pin(self.read_ahead(side)).await?;
-            }
+            Box::pin(self.read_ahead(side)).await?;
             let together = Box::pin(self.send_run(side, left)).await?;
             left -= together.len().max(1) as u64;
             for change in &together {
@@ -486,9 +485,7 @@ impl Stream {
             if !together.is_empty() {
                 continue;
             }
-            if change.route != Route::Own {
-                Box::pin(self.deliver(side, &change)).await?;
-            }
+            Box::pin(self.deliver(side, &change)).await?;
             progress.changes += Box::pin(self.pass(side, &change)).await?;
             if self.attempt.is_conflict {
                 self.position.conflicts += 1;
@@ -505,6 +502,20 @@ impl Stream {
             Box::pin(self.move_pin_if_due(side)).await?;
         }
         Ok(progress)
+    }
+
+    /// Passes the writes of the stream at the front of each backlog. They do not wait for earlier changes of the other
+    /// cluster, or the pin of a target that catches up would stand still.
+    async fn pass_own_changes(&mut self) -> Result<(), Refusal> {
+        for side in Side::BOTH {
+            while let Some(first) = self.end(side).backlog.first()
+                && first.route == Route::Own
+            {
+                let own = first.clone();
+                Box::pin(self.pass(side, &own)).await?;
+            }
+        }
+        Ok(())
     }
 
     async fn move_pin_if_due(&mut self, side: Side) -> Result<(), Refusal> {

@@ -85,7 +85,9 @@ fn a_target_that_refuses_a_change_gets_its_pin_past_other_changes() {
         let top = target.at(".");
         Box::pin(target.fs.set_quota(&top, quota)).await.unwrap();
         drain(&mut stream, &sites).await;
-        source.run_all("put waiting 22").await;
+        // The stream is behind: its write of the first file is later than the second one.
+        source.run_all("put first 1, put waiting 22").await;
+        Box::pin(stream.advance(2)).await.unwrap_err();
         let passed = target.run("put ^own 1").await.unwrap();
         Box::pin(stream.reopen()).await.unwrap();
         Box::pin(stream.advance(1)).await.unwrap_err();
