@@ -77,7 +77,7 @@
 //!   conflict name.
 //! - F22 If the directory of a stream is a bucket, its `.s3` and the directories that S3 makes there for the bucket's owner
 //!   belong to that owner in each cluster. Two of them always become one. This holds only while they are closed to all other
-//!   users, and not for a `.s3` that its own bucket refuses (FOLD-O5).
+//!   users, and not for a `.s3` of another user (FOLD-O5).
 //! - F23 If two different files meet under one name in a bucket with versioning, and one has a version id, neither replaces
 //!   the other. The one that was put first moves to `.s3/versions` in its own cluster, under the next lower number if its own
 //!   is taken. In a one-way stream, that is the one of the target. No conflict moves a version back to its key, so this ends.
