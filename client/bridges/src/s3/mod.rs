@@ -236,11 +236,15 @@ impl Notifier {
             side,
             listing: None,
         };
-        let directory = Address::new(directory)?;
-        let mut walked = Box::pin(self.fs.walk(&directory, When::Lsn(step.lsn())));
+        // No key has a path that is too long for an address.
+        let Ok(directory) = Address::new(directory) else {
+            return Ok(steps);
+        };
+        let when = When::Lsn(step.lsn());
+        let mut walked = self.fs.walk_deep(&directory, when, usize::MAX);
         while let Some(found) = if_usable(walked.try_next().await)?.flatten() {
-            let place = places::of(self.root.path(), &[b"/", found.address.path()].concat());
-            if let Some(place) = place.filter(|_| found.entry.is_file()) {
+            let place = places::of(self.root.path(), &[&b"/"[..], &found.path()].concat());
+            if let Some(place) = place.filter(|_| found.walked.entry.is_file()) {
                 step.at.key = place.key;
                 steps.push(step.clone());
             }

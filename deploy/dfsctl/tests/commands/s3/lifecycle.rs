@@ -168,6 +168,12 @@ fn changes(system: &System, s3: &Client) -> Vec<&'static str> {
     s3.ok(&format!("DELETE /my-bucket/d//odd?versionId={id}"), "");
     system.ok(["mv", "/my-bucket/other", "/my-bucket/d/moved"]);
     system.ok(["rm", "-r", "-y", "/my-bucket/d"]);
+    // A path that is too long for an address is no key, and must not stop the bridge.
+    let chain = vec!["n".repeat(250); 9].join("/");
+    let keys = format!("/my-bucket/.s3/keys/{chain}");
+    system.steps(&format!(
+        "mkdir -p {keys} /e/{chain}; touch /e/{chain}/f; mv /e {keys}/e"
+    ));
     let removed = crate::system::lsn(&system.ok(["rm", "-r", "-y", "/my-bucket/.s3"]));
     system.ok(["undo", &removed.to_string()]);
     vec![
