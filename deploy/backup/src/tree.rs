@@ -230,7 +230,7 @@ impl TreeRestore<'_> {
             written.add(&page);
             for walked in page {
                 if self.if_lost == IfLost::GiveUp && uses(&walked, |it| it.extent.is_some()) {
-                    let at = address_below(self.fs, to, &walked.path).await?;
+                    let at = self.fs.address_below(to, &walked.path, When::Head).await?;
                     if !self.exists(&at).await? {
                         written.lost.add(&self.from, &walked.path);
                     }
@@ -341,28 +341,11 @@ async fn all<F: Future<Output = Result<(), Refusal>>>(
     Ok(())
 }
 
-/// Returns the address of a path below `top`. The directories above it must exist: if the path is too long for an address,
-/// the address begins at the inode of one of them. A rename or the private directory can make a path that long.
-async fn address_below(fs: &Fs, top: &Address, path: &[u8]) -> Result<Address, Refusal> {
-    if let Ok(at) = top.join(path) {
-        return Ok(at);
-    }
-    let mut at = top.clone();
-    for name in path.split(|byte| *byte == b'/') {
-        at = match at.join(name).ok() {
-            Some(below) => below,
-            None => {
-                let inode = Box::pin(fs.stat(&at, When::Head)).await?.value.inode;
-                Address::below(at.tree(), inode, name)?
-            }
-        };
-    }
-    Ok(at)
-}
-
 impl Writer<'_> {
+    /// A rename or the private directory can make the path too long for an address.
     async fn address(&self, path: &[u8]) -> Result<Address, Refusal> {
-        address_below(self.restore.fs, self.top, path).await
+        let fs = self.restore.fs;
+        fs.address_below(self.top, path, When::Head).await
     }
 
     async fn entries(&self, mut pages: Pages) -> Result<Written, Refusal> {

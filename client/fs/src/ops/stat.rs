@@ -148,6 +148,31 @@ impl Fs {
         self.ruled_at(at, When::Head).await
     }
 
+    /// Returns the address of a path below `top`. If the path is too long for an address, the result begins at the inode of
+    /// a directory on the way, which must exist at `when`.
+    pub async fn address_below(
+        &self,
+        top: &Address,
+        path: &[u8],
+        when: When,
+    ) -> Result<Address, Refusal> {
+        if let Ok(at) = top.join(path) {
+            return Ok(at);
+        }
+        let mut at = top.clone();
+        let names: Vec<&[u8]> = path.split(|byte| *byte == b'/').collect();
+        for name in names {
+            at = match at.join(name).ok() {
+                Some(below) => below,
+                None => {
+                    let directory = Box::pin(self.stat(&at, when)).await?;
+                    Address::below(at.tree(), directory.inode, name)?
+                }
+            };
+        }
+        Ok(at)
+    }
+
     /// Returns the present limits of the directory that had this path at `when`. A removed one has them until it is collected.
     pub(super) async fn own_quota(
         &self,

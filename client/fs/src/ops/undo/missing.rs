@@ -259,30 +259,14 @@ pub(super) fn is_removal(step: &UndoStep) -> bool {
     step.kind() == UndoKind::Delete
 }
 
-/// Returns an address for the path of a step. If the path is too long, it begins at the inode of a directory above the entry.
-/// Returns `None` if the user cannot find that directory.
+/// Returns an address for the path of a step. `None`: the path is too long, and the user cannot find a directory on it.
 pub(super) async fn address_of(
     fs: &Fs,
     tree: u64,
     path: &[u8],
     when: When,
 ) -> Result<Option<Address>, Refusal> {
-    if let Ok(at) = Address::in_tree(tree, path) {
-        return Ok(Some(at));
-    }
-    let mut at = Address::root(tree);
-    let names: Vec<&[u8]> = path.split(|byte| *byte == b'/').collect();
-    for name in names {
-        if let Ok(next) = at.join(name) {
-            at = next;
-            continue;
-        }
-        let Some(directory) = unless_refused(Box::pin(fs.stat(&at, when)).await)? else {
-            return Ok(None);
-        };
-        at = Address::below(tree, directory.inode, name)?;
-    }
-    Ok(Some(at))
+    unless_refused(fs.address_below(&Address::root(tree), path, when).await)
 }
 
 /// Returns the files at and below a path with their inodes, as far as the user can still read them.
