@@ -3,7 +3,6 @@ use crate::address::BadAddress;
 use crate::calendar;
 use crate::exit::Exit;
 use crate::quote;
-use dfs_wire::v1::StateCause;
 use dfs_wire::{Code, Refusal};
 use std::ffi::OsStr;
 use std::io;
@@ -146,9 +145,6 @@ impl From<Refusal> for Failure {
         let mut exit = Exit::of(refusal.code());
         if exit == Exit::TimedOut && said.not_done {
             exit = Exit::Unavailable;
-        }
-        if exit == Exit::Usage && refusal.state_cause() == StateCause::StreamEnded {
-            exit = Exit::State;
         }
         let mut why = said.why.clone();
         if refusal.code() == Code::Trimmed && said.log_time_us > 0 {

@@ -123,12 +123,7 @@ pub(super) async fn start(
     let what = format!("stream/{name} exists, but the primary of its source cannot run it");
     let why = quote::one_line(&failing.trouble);
     let advice = format!("Follow that advice. {}", streams::outlook(failing));
-    let exit = match Exit::of(failing.code()) {
-        // The primary's request was refused, not this command.
-        Exit::Usage => Exit::State,
-        exit => exit,
-    };
-    Err(Failure::new(exit, what, why, advice))
+    Err(Failure::new(Exit::of(failing.code()), what, why, advice))
 }
 
 pub(crate) async fn resume(call: &Call, args: ResumeArgs) -> Outcome {
