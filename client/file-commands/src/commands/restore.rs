@@ -52,6 +52,11 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     loop {
         let next = restore.next_steps().await;
         left.set(restore.snapshot());
+        for refusal in restore.take_refused_quotas() {
+            let said = refusal.get();
+            let text = format!("warning: {}: {}. {}", said.what, said.why, said.advice);
+            call.messages.warning(&quote::one_line(&text));
+        }
         let Some(steps) = next? else { break };
         for RestoreStep {
             at,

@@ -38,8 +38,7 @@ pub enum RestoreChange {
     /// It did not exist then. A directory is removed with everything below it.
     Removed,
     /// The user may not restore it, its contents were not kept, or it was changed during the restore. If its path is too
-    /// long for an address, the code is `Invalid`, and the step has the address of its directory. A quota that
-    /// cannot be set again is such a step too.
+    /// long for an address, the code is `Invalid`, and the step has the address of its directory.
     Skipped(Refusal),
 }
 
@@ -51,6 +50,7 @@ pub struct Restore {
     safeguard: Safeguard,
     /// It has met an entry in whose place another one was.
     pub(super) has_met_others: bool,
+    refused_quotas: Vec<Refusal>,
 }
 
 struct Restoring {
@@ -165,6 +165,7 @@ impl Fs {
             tasks,
             safeguard: Safeguard::default(),
             has_met_others: false,
+            refused_quotas: Vec::new(),
         })
     }
 }
@@ -180,6 +181,12 @@ impl Restore {
     /// entry was skipped.
     pub fn snapshot(&self) -> Option<&str> {
         self.safeguard.name()
+    }
+
+    /// Returns why directories that were made again since the last call did not get their earlier quotas. Their entries
+    /// are restored.
+    pub fn take_refused_quotas(&mut self) -> Vec<Refusal> {
+        std::mem::take(&mut self.refused_quotas)
     }
 
     /// Makes the next changes, and returns them; there may be none. Returns `None` at the end. After a refusal, begin
@@ -203,10 +210,12 @@ impl Restore {
             Some(Task::Finish { paths, is_reported }) => {
                 or_skipped(work.finish(&paths, is_reported).await, &paths)?
             }
-            // It neither releases a file nor leaves one behind, so the safeguard does not count it.
             Some(Task::Quota(paths)) => {
-                let progress = or_skipped(Box::pin(work.quota(&paths)).await, &paths)?;
-                return Ok(Some(progress.steps));
+                let refused = Box::pin(work.quota(&paths)).await.err();
+                let what = format!("{} did not get its earlier quota", paths.to);
+                self.refused_quotas
+                    .extend(refused.map(|it| it.naming(what)));
+                Progress::default()
             }
         };
         for step in &progress.steps {
@@ -369,15 +378,12 @@ impl Restoring {
         Ok(progress)
     }
 
-    /// Returns no step, because the directory has one already.
-    async fn quota(&self, paths: &Paths) -> Result<Progress, Refusal> {
+    async fn quota(&self, paths: &Paths) -> Result<(), Refusal> {
         let Some(quota) = self.fs.own_quota(&paths.from, When::Lsn(self.lsn)).await? else {
-            return Ok(Progress::default());
+            return Ok(());
         };
-        match Box::pin(self.fs.set_quota(&paths.to, quota)).await {
-            Err(it) if it.code() == Code::Denied => Err(without_quota(it, &paths.to, quota)),
-            done => done.map(|_| Progress::default()),
-        }
+        let set = Box::pin(self.fs.set_quota(&paths.to, quota)).await;
+        set.map(drop).map_err(|it| it.advice(how_to_set(quota)))
     }
 
     async fn list(&self, paths: &Paths, after: &[u8]) -> Result<Progress, Refusal> {
@@ -447,15 +453,11 @@ fn too_long(directory: &Address, name: &[u8], past: Option<&Entry>) -> Refusal {
     Refusal::new(Code::Invalid, what, why).advice(advice)
 }
 
-fn without_quota(refusal: Refusal, directory: &Address, quota: v1::QuotaChange) -> Refusal {
+fn how_to_set(quota: v1::QuotaChange) -> String {
     let bytes = quota.bytes_max.map(|most| format!(" --bytes {most}"));
     let entries = quota.entries_max.map(|most| format!(" --entries {most}"));
     let limits: String = bytes.into_iter().chain(entries).collect();
-    refusal
-        .naming(format!("cannot restore the quota of {directory}"))
-        .advice(format!(
-            "A user with the role operate can set it: dfsctl quota set PATH{limits}"
-        ))
+    format!("A user with the role operate can set it: dfsctl quota set PATH{limits}")
 }
 
 /// Returns whether a directory gives others no more permissions than it did, while its owner can still list it.

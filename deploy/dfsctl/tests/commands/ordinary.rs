@@ -368,9 +368,9 @@ fn an_owner_restores_a_directory_without_history() {
     alice.system.steps("quota set /home/q/a --bytes 5");
     let restore = format!("restore /home/q --at {}", lsn(&alice.ok("mkdir /home/q/c")));
     alice.ok("mv /home/q/a /home/q/z");
-    let refused = alice.run(&restore);
-    assert_eq!(refused.code, 5, "{refused:?}");
-    assert!(refused.stderr.contains("PATH --bytes 5"), "{refused:?}");
+    let warned = alice.run(&restore);
+    assert_eq!(warned.code, 0, "{warned:?}");
+    assert!(warned.stderr.contains("PATH --bytes 5"), "{warned:?}");
     assert_eq!(alice.ok("cat /home/q/a/f"), "kept");
     alice.ok("mv /home/q/a /home/q/y");
     alice.system.steps(&restore);
