@@ -1,7 +1,9 @@
 //! Walks over two trees, and decides which entries are skipped: for diff, and for the dry run and the question of a sync.
 use dfs_env::Env;
 use dfs_fs::Refusal;
-use dfs_transfer::compare::{CompareOptions, Pair, Side, compare, confirm_by_bytes, is_below};
+use dfs_transfer::compare::{
+    CompareOptions, Node, Pair, Side, compare, confirm_by_bytes, is_below,
+};
 use dfs_transfer::{Obstacle, Obstacles, Special, SyncOptions};
 use futures::TryStreamExt;
 use futures::stream::BoxStream;
@@ -75,10 +77,13 @@ impl Comparison {
 
     async fn judge(&mut self, pair: &Pair) -> Option<Skip> {
         let (left, right) = (pair.left.as_ref(), pair.right.as_ref());
+        let is_only_in_target = self.obstacles.is_some() && right.is_none();
         match self.special(pair) {
             // A sync removes it like any other entry.
             Some(_) if self.deletes && right.is_none() => {}
             Some(special) => return Some(Skip::Special(special)),
+            // A sync need not look into a directory that only its target has.
+            None if is_only_in_target && !self.deletes && left.is_some_and(Node::is_too_long) => {}
             None => {
                 let mut nodes = left.into_iter().chain(right);
                 if let Some(refusal) = nodes.find_map(|node| node.unreadable.clone()) {

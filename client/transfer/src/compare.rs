@@ -305,8 +305,11 @@ impl Terms {
     async fn is_lost(&self, right: &Node) -> Result<bool, Refusal> {
         match &self.sides.1 {
             Side::Remote(fs, at, _) if right.kind == Kind::File && right.size > 0 => {
-                let (at, when) = (at.join(&right.path)?, When::Lsn(right.seen_lsn));
-                self.lost.has(fs, &at, when).await
+                match at.join(&right.path) {
+                    Ok(at) => self.lost.has(fs, &at, When::Lsn(right.seen_lsn)).await,
+                    // Its path is too long to ask, so it is in doubt if anything is lost.
+                    Err(_) => Ok(!self.lost.ask(fs).await.is_empty()),
+                }
             }
             Side::Remote(..) | Side::Local(_) => Ok(false),
         }
@@ -329,8 +332,8 @@ impl Terms {
             }
             Side::Remote(fs, at, _) => {
                 let when = When::Lsn(node.seen_lsn);
-                let sum = fs.checksum(&at.join(&node.path)?, when).await;
-                sum.map(|sum| sum.crc32c)
+                let sum = async { fs.checksum(&at.join(&node.path)?, when).await };
+                sum.await.map(|sum| sum.crc32c)
             }
         };
         match crc32c {

@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use dfs_env::{Env, TaskEnd};
 use dfs_fs::Kind;
 use dfs_rpc::trace::carried;
-use dfs_wire::{Code, Refusal, v1};
+use dfs_wire::{Refusal, v1};
 use futures::stream::{FuturesUnordered, StreamExt};
 
 use super::TransferOptions;
@@ -191,7 +191,7 @@ impl Sync {
             (None, None) => {}
             // An entry need not be readable to be removed.
             (None, Some(right)) if self.options.delete => self.only_right(pair.path, &right),
-            (None, Some(right)) if right.special.is_some() || is_too_long(&right) => {}
+            (None, Some(right)) if right.special.is_some() || right.is_too_long() => {}
             (_, Some(node)) | (Some(node), _) if node.unreadable.is_some() => {
                 self.refuse(&pair.path, node.unreadable);
             }
@@ -385,8 +385,4 @@ impl Sync {
         }
         self.act.keep_name().await;
     }
-}
-
-fn is_too_long(node: &Node) -> bool {
-    (node.unreadable.as_ref()).is_some_and(|it| it.code() == Code::Invalid)
 }

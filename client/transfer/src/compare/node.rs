@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use bytes::Bytes;
 use dfs_fs::{Entry, Kind};
-use dfs_wire::{Refusal, v1};
+use dfs_wire::{Code, Refusal, v1};
 
 use crate::Special;
 use crate::local::Found;
@@ -133,6 +133,11 @@ impl Node {
 
     pub fn is_directory(&self) -> bool {
         self.kind == Kind::Directory
+    }
+
+    /// Returns whether it is `unreadable` because no address can name it.
+    pub fn is_too_long(&self) -> bool {
+        (self.unreadable.as_ref()).is_some_and(|it| it.code() == Code::Invalid)
     }
 
     /// Compares times with the precision that both sides keep.

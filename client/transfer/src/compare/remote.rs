@@ -79,8 +79,9 @@ impl Remote {
         if !Keep::all(&self.keep, &path, entry.is_directory()) {
             return Node::left_out(path);
         }
-        // A rename can make a path too long for an address. The sum avoids a join for all other entries.
-        if self.at.path().len() + path.len() >= PATH_BYTES_MAX
+        // A rename can make a path too long for an address. Such a file can be compared, but a directory cannot be listed.
+        if entry.is_directory()
+            && self.at.path().len() + path.len() >= PATH_BYTES_MAX
             && let Err(refusal) = self.at.join(&path)
         {
             let whole = below(self.at.path(), &path);

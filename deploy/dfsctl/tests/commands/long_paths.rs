@@ -79,4 +79,24 @@ fn check_copies(system: &System, deep: &str, chain: &str) {
         assert!(ended.stderr.contains(&first), "{}", ended.stderr);
         assert!(system.steps(&format!("cat {target}/z")) == bytes);
     }
+    // A sync does not look into what only its target has.
+    system.steps("mkdir /empty; sync /empty /d --dry-run; sync /empty /d");
+
+    // A file needs no address to be compared.
+    let (name, upper) = ("f".repeat(250), &chain[..7 * 251 - 1]);
+    for top in ["/a", "/b"] {
+        system.steps(&format!("mkdir -p {top}/{chain}; put f /t/{upper}/{name}"));
+        system.steps(&format!("mv /t {top}/{chain}/t"));
+    }
+    let found = system.steps("find /a --min-depth 18 -o name");
+    assert!(found.len() > 4097, "{}", found.len());
+    system.steps("diff /a /b; sync /a /b");
+    system.write("g", "changed");
+    let (at, changed) = (format!("/a/{chain}/t"), format!("/t/{upper}/{name}"));
+    system.steps(&format!(
+        "mv {at} /t; put g {changed}; mv /t {at}; put g /a/z"
+    ));
+    let ended = system.run(["sync", "/a", "/b"]);
+    assert_eq!(ended.code, 9, "{}", ended.stderr);
+    assert_eq!(system.steps("cat /b/z"), "changed");
 }
