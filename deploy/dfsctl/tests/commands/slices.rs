@@ -160,13 +160,11 @@ fn the_wait_includes_a_change_of_the_replica_set() {
             "{shown}"
         );
     }
-    let mut attempts = 0..3;
-    assert!(attempts.any(|_| shows_retention_without_buckets(&mut host)));
+    show_retention_without_buckets(&mut host);
 }
 
-/// Stops both holders of some buckets. Returns false if the sizes are known: on a busy machine, the third materializer may
-/// have computed these buckets, which it does after 20 s.
-fn shows_retention_without_buckets(host: &mut Host) -> bool {
+/// Stops both holders of some buckets. The third materializer computes these only after 20 s.
+fn show_retention_without_buckets(host: &mut Host) {
     until("no materializer has all buckets", || {
         let shown = host
             .system
@@ -178,6 +176,8 @@ fn shows_retention_without_buckets(host: &mut Host) -> bool {
     });
     let known = host.system.json("retention get");
     assert!(known["history_bytes"].is_u64(), "{known}");
+    // A state keeps the holds that it has fetched, and would answer from them. The next one has none.
+    host.system.steps("mkdir /later");
     host.stop(&["two", "three"]);
     let shown: Value = until("the retention is shown", || {
         let ended = host
@@ -188,11 +188,7 @@ fn shows_retention_without_buckets(host: &mut Host) -> bool {
             .filter(|_| ended.code == 0)
     });
     assert_eq!(shown["retention_seconds"], known["retention_seconds"]);
-    let sizes = ["history_bytes", "pinned_bytes"].map(|size| shown.get(size));
-    let are_unknown = sizes == [Some(&Value::Null); 2];
-    if !are_unknown {
-        start(host, &["two", "three"]);
-        host.until("all processes run again", is_healthy);
+    for size in ["history_bytes", "pinned_bytes"] {
+        assert_eq!(shown.get(size), Some(&Value::Null), "{shown}");
     }
-    are_unknown
 }
