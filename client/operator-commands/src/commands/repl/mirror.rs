@@ -424,6 +424,16 @@ async fn change(
         true => "would remove",
         false => "has removed",
     };
+    if present.is_closed {
+        let cancels = match call.options.dry_run {
+            true => "would cancel",
+            false => "has cancelled",
+        };
+        call.messages.note(&format!(
+            "warning: this {cancels} the promotion\n  do: if the mirror should be promoted, run: dfsctl repl promote {}",
+            args.name
+        ));
+    }
     let limit = present.bytes_per_s;
     if args.bandwidth.is_none() && limit > 0 {
         call.messages.note(&format!(

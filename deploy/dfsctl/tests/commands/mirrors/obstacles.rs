@@ -1,6 +1,27 @@
-//! Tries to demote a source whose mirror is slow or paused.
-use super::{address, ok};
-use crate::system::{System, until};
+//! Tries to demote a source whose mirror is slow or paused, and to promote a mirror without log units.
+use super::{address, follows, mirror, ok, pair_with_units, put};
+use crate::system::{Ended, System, until};
+use std::process::Stdio;
+
+#[test]
+fn a_cancelled_promotion_ends_its_command() {
+    let (east, mut west) = pair_with_units();
+    west.stop(&["one", "two", "three"]);
+    let promote = "repl promote west --force -y --timeout 1m";
+    let mut command = west.system.command(promote.split(' '));
+    let waiting = command.stderr(Stdio::piped()).spawn().expect("it runs");
+    mirror(&west.system, |it| it["state"] == "promoting");
+
+    let create = format!("repl create mirror west --peer {}", address(&east));
+    let said = west.system.run(create.split(' ')).stderr;
+    assert!(said.contains("has cancelled the promotion"), "{said}");
+    let ended = Ended::of(waiting.wait_with_output().expect("it ends"));
+    assert_eq!(ended.code, 4, "{}", ended.stderr);
+
+    west.units(&["one", "two", "three"]);
+    follows(&west.system, put(&east, "later"));
+    ok(&west.system, promote);
+}
 
 /// Leaves the source in safe mode, and the mirror without a limit.
 pub(super) fn assert_demotion_blames_the_mirror(east: &System, west: &System) {

@@ -264,13 +264,17 @@ async fn take_back(
         .result("MirrorEnded", 0, fields, name.as_bytes(), &line)
 }
 
-/// Waits until the cluster has a primary. This takes as long as the state is large, so only trouble ends the wait.
+/// Waits until the cluster has a primary. This takes as long as the state is large, so only trouble or a cancellation
+/// ends the wait.
 async fn serving(call: &Call, own: &Cluster) -> Outcome {
     let mut deadline = call.env.now() + call.options.timeout();
     loop {
         let trouble = match Box::pin(own.fs.status()).await {
             Ok(status) if is_served(&status) => return Ok(()),
-            Ok(status) => trouble_of(&status),
+            Ok(status) => {
+                Box::pin(check_not_cancelled(call, own)).await?;
+                trouble_of(&status)
+            }
             // FOLD-Y6: the users of the source are in force now.
             Err(refusal) if refusal.code() == Code::Denied => {
                 call.messages.note(
@@ -294,6 +298,21 @@ async fn serving(call: &Call, own: &Cluster) -> Outcome {
             Some(_) => {}
         }
         call.env.sleep(ASK_EVERY).await;
+    }
+}
+
+/// Asks the sequencer, because the reports of materializers may be older than the promotion.
+async fn check_not_cancelled(call: &Call, own: &Cluster) -> Outcome {
+    // The next status meets the cause of a failure too.
+    let seen = history(call, &own.connector).await.ok();
+    match seen.and_then(|it| it.mirror) {
+        Some(mirror) if !mirror.is_closed => Err(Failure::new(
+            Exit::Conflict,
+            format!("{} is still a mirror", mirror.name),
+            "another command has cancelled the promotion",
+            "If it should be promoted, run this again",
+        )),
+        _ => Ok(()),
     }
 }
 
