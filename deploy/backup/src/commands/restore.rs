@@ -197,8 +197,12 @@ async fn compare_histories(call: &Call, fs: &Fs, reached: &Reached) {
     let history = history.unwrap_or_default();
     // An unrelated cluster shares no record.
     if let Some(lsn @ 1..) = history.given_up_after(&reached.backup, reached.replayed.moment.lsn) {
+        let advice = match lsn < reached.backup.start().lsn {
+            true => "this backup has no common moment, so look for an earlier one with dfsctl backup list".to_owned(),
+            false => format!("for the last common moment, use --at {lsn}"),
+        };
         call.messages.warning(&format!(
-            "warning: this moment has records after lsn {lsn} that this cluster does not have, because of a promotion, a rewind or a restore\n  do: for the last common moment, use --at {lsn}"
+            "warning: this moment has records after lsn {lsn} that this cluster does not have, because of a promotion, a rewind or a restore\n  do: {advice}"
         ));
     }
 }

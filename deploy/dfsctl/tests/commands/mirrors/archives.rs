@@ -10,6 +10,7 @@ fn rewind_with_advice(east: &System, west: &System) -> u64 {
         let pin = east.json_with_any_code("pin get archive/main");
         pin["first_lsn"].as_u64().filter(|lsn| *lsn > 0)
     });
+    east.steps("backup create ./late");
     let peer = address(west);
     let rewind = format!("repl rewind east --peer {peer} --export ./diverged -y -q");
     let ended = east.run(rewind.split(' '));
@@ -29,6 +30,10 @@ fn rewind_with_advice(east: &System, west: &System) -> u64 {
     };
     assert!(warns("--path /abandoned") && warns("--branch old"));
     assert!(!warns(&format!("--path / --to /old --at {fork}")));
+    let late = east.path("late").display().to_string();
+    let restore = format!("backup restore {late} --path /abandoned --dry-run");
+    let said = west.run(restore.split(' ')).stderr;
+    assert!(said.contains("has no common moment"), "{said}");
     fork
 }
 

@@ -171,7 +171,8 @@ async fn warn_of_archives(call: &Call, own: &Fs, fork: u64) -> Outcome {
         let target = quote::for_shell(pin.target.as_bytes());
         let advice = match (1..=fork).contains(&pin.first_lsn) {
             true => format!(
-                "restore no moment after the last common one: dfsctl backup restore {target} --at {fork} --to-dir NEW_DIR"
+                "restore no moment after the last common one: dfsctl backup restore {target} --at {fork} --to-dir NEW_DIR\n  \
+                 or: if the archive ends before that moment, leave out --at"
             ),
             false => "it may have no common moment, so rely on an archive of the peer. If that has none, run there: \
                       dfsctl backup schedule NEW_TARGET"
