@@ -211,10 +211,8 @@ impl Restore {
                 or_skipped(work.finish(&paths, is_reported).await, &paths)?
             }
             Some(Task::Quota(paths)) => {
-                let refused = Box::pin(work.quota(&paths)).await.err();
-                let what = format!("{} did not get its earlier quota", paths.to);
-                self.refused_quotas
-                    .extend(refused.map(|it| it.naming(what)));
+                let refused = Box::pin(work.quota(&paths)).await?;
+                self.refused_quotas.extend(refused);
                 Progress::default()
             }
         };
@@ -378,12 +376,20 @@ impl Restoring {
         Ok(progress)
     }
 
-    async fn quota(&self, paths: &Paths) -> Result<(), Refusal> {
-        let Some(quota) = self.fs.own_quota(&paths.from, When::Lsn(self.lsn)).await? else {
-            return Ok(());
+    /// Returns the refusal if the cluster has said no. Without an answer, the restore fails.
+    async fn quota(&self, paths: &Paths) -> Result<Option<Refusal>, Refusal> {
+        let refusal = match self.fs.own_quota(&paths.from, When::Lsn(self.lsn)).await {
+            Ok(None) => return Ok(None),
+            Ok(Some(quota)) => match Box::pin(self.fs.set_quota(&paths.to, quota)).await {
+                Ok(_) => return Ok(None),
+                Err(refusal) => without_quota(refusal, &paths.to, Some(quota)),
+            },
+            Err(refusal) => without_quota(refusal, &paths.to, None),
         };
-        let set = Box::pin(self.fs.set_quota(&paths.to, quota)).await;
-        set.map(drop).map_err(|it| it.advice(how_to_set(quota)))
+        match refusal.is_final() {
+            true => Ok(Some(refusal)),
+            false => Err(refusal),
+        }
     }
 
     async fn list(&self, paths: &Paths, after: &[u8]) -> Result<Progress, Refusal> {
@@ -453,11 +459,22 @@ fn too_long(directory: &Address, name: &[u8], past: Option<&Entry>) -> Refusal {
     Refusal::new(Code::Invalid, what, why).advice(advice)
 }
 
-fn how_to_set(quota: v1::QuotaChange) -> String {
+/// Says how a directory gets the quota that the restore could not set. `quota` is `None` if it could not be read.
+fn without_quota(refusal: Refusal, at: &Address, quota: Option<v1::QuotaChange>) -> Refusal {
+    let Some(quota) = quota else {
+        let advice = "If it had one, set it with dfsctl quota set; another restore does not";
+        return (refusal.naming(format!("cannot read the earlier quota of {at}"))).advice(advice);
+    };
     let bytes = quota.bytes_max.map(|most| format!(" --bytes {most}"));
     let entries = quota.entries_max.map(|most| format!(" --entries {most}"));
     let limits: String = bytes.into_iter().chain(entries).collect();
-    format!("A user with the role operate can set it: dfsctl quota set PATH{limits}")
+    let (did, how) = match refusal.code() {
+        Code::Denied => ("did not get", "A user with the role operate can set it"),
+        _ if refusal.is_final() => ("did not get", "Set it later"),
+        _ => ("may lack", "Repeat the restore, and then set the quota"),
+    };
+    let refusal = refusal.naming(format!("{at} {did} its earlier quota"));
+    refusal.advice(format!("{how}: dfsctl quota set PATH{limits}"))
 }
 
 /// Returns whether a directory gives others no more permissions than it did, while its owner can still list it.
@@ -490,4 +507,28 @@ fn can_become(present: &Entry, past: &Entry, paths: &Paths, lsn: u64) -> bool {
         && present.link_target == past.link_target
         && (present.links <= 1
             || present.inode == past.inode && (paths.from == paths.to || present.lsn <= lsn))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_denied_quota_asks_for_a_role() {
+        let quota = v1::QuotaChange {
+            bytes_max: Some(5),
+            entries_max: None,
+        };
+        for (code, what, how) in [
+            (Code::Denied, "did not get", "A user with the role operate"),
+            (Code::State, "did not get", "Set it later"),
+            (Code::TimedOut, "may lack", "Repeat the restore"),
+        ] {
+            let refusal = Refusal::new(code, "", "");
+            let said = without_quota(refusal, &Address::default(), Some(quota)).into_wire();
+            assert!(said.what.contains(what), "{said:?}");
+            assert!(said.advice.starts_with(how), "{said:?}");
+            assert!(said.advice.ends_with("PATH --bytes 5"), "{said:?}");
+        }
+    }
 }
