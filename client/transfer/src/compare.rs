@@ -45,11 +45,21 @@ impl Side {
     pub(crate) fn shown(&self, path: &[u8]) -> String {
         match self {
             Side::Local(root) => crate::local::below(root, path).display().to_string(),
-            Side::Remote(_, root, _) => match root.join(path) {
-                Ok(at) => at.to_string(),
-                Err(_) => String::from_utf8_lossy(path).into_owned(),
-            },
+            Side::Remote(_, root, _) => shown_below(root, path),
         }
+    }
+}
+
+/// Returns a stored path for messages, even if it is too long for an address.
+pub(crate) fn shown_below(root: &Address, path: &[u8]) -> String {
+    let root = root.to_string();
+    match path {
+        b"" => root,
+        _ => format!(
+            "{}/{}",
+            root.trim_end_matches('/'),
+            String::from_utf8_lossy(path)
+        ),
     }
 }
 
@@ -305,11 +315,12 @@ impl Terms {
     async fn is_lost(&self, right: &Node) -> Result<bool, Refusal> {
         match &self.sides.1 {
             Side::Remote(fs, at, _) if right.kind == Kind::File && right.size > 0 => {
-                match at.join(&right.path) {
-                    Ok(at) => self.lost.has(fs, &at, When::Lsn(right.seen_lsn)).await,
-                    // Its path is too long to ask, so it is in doubt if anything is lost.
-                    Err(_) => Ok(!self.lost.ask(fs).await.is_empty()),
+                if self.lost.ask(fs).await.is_empty() {
+                    return Ok(false);
                 }
+                let when = When::Lsn(right.seen_lsn);
+                let at = fs.address_below(at, &right.path, when).await?;
+                self.lost.has(fs, &at, when).await
             }
             Side::Remote(..) | Side::Local(_) => Ok(false),
         }
@@ -332,7 +343,10 @@ impl Terms {
             }
             Side::Remote(fs, at, _) => {
                 let when = When::Lsn(node.seen_lsn);
-                let sum = async { fs.checksum(&at.join(&node.path)?, when).await };
+                let sum = async {
+                    let at = fs.address_below(at, &node.path, when).await?;
+                    fs.checksum(&at, when).await
+                };
                 sum.await.map(|sum| sum.crc32c)
             }
         };

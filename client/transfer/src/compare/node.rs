@@ -135,7 +135,7 @@ impl Node {
         self.kind == Kind::Directory
     }
 
-    /// Returns whether it is `unreadable` because no address can name it.
+    /// Returns whether it is `unreadable` because its local path is too long.
     pub fn is_too_long(&self) -> bool {
         (self.unreadable.as_ref()).is_some_and(|it| it.code() == Code::Invalid)
     }

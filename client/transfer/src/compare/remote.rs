@@ -5,7 +5,6 @@ use bytes::Bytes;
 use dfs_env::Env;
 use dfs_fs::{Address, Entry, Fs, When};
 use dfs_wire::Refusal;
-use dfs_wire::limits::PATH_BYTES_MAX;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::node::{Node, Unfinished, below};
@@ -49,7 +48,8 @@ impl Tree for Remote {
     }
 
     async fn list(&self, path: &[u8], rest: Option<Bytes>) -> Result<Part<Bytes>, Refusal> {
-        let (at, when) = (self.at.join(path)?, When::Lsn(self.lsn));
+        let when = When::Lsn(self.lsn);
+        let at = self.fs.address_below(&self.at, path, when).await?;
         let after = rest.unwrap_or_default();
         let listed = listing::list(&self.fs, &at, when, &after, PAGE_ENTRIES);
         let listed = listed.await?.value;
@@ -78,15 +78,6 @@ impl Remote {
         let path = below(above, &entry.name);
         if !Keep::all(&self.keep, &path, entry.is_directory()) {
             return Node::left_out(path);
-        }
-        // A rename can make a path too long for an address. Such a file can be compared, but a directory cannot be listed.
-        if entry.is_directory()
-            && self.at.path().len() + path.len() >= PATH_BYTES_MAX
-            && let Err(refusal) = self.at.join(&path)
-        {
-            let whole = below(self.at.path(), &path);
-            let what = format!("cannot compare /{}", String::from_utf8_lossy(&whole));
-            return Node::unreadable(path, refusal.naming(what));
         }
         Node::of_entry(path, entry, self.lsn)
     }

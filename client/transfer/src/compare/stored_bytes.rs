@@ -58,12 +58,12 @@ fn begin(
     let compare: BoxFuture<'static, Result<bool, Refusal>> = match other_side {
         Side::Remote(other_fs, other_root, _) => {
             let other = Stored::of(other_fs, other_root, other_node);
-            Box::pin(async move { Box::pin(one?.has_bytes_of(other?)).await })
+            Box::pin(async move { Box::pin(one.await?.has_bytes_of(other.await?)).await })
         }
         Side::Local(other_root) => {
             let path = local::below(other_root, &other_node.path);
             Box::pin(async move {
-                let Stored { fs, at, when } = one?;
+                let Stored { fs, at, when } = one.await?;
                 Ok::<_, Refusal>(are_equal(&fs, &at, when, &path).await)
             })
         }
@@ -79,11 +79,12 @@ struct Stored {
 }
 
 impl Stored {
-    fn of(fs: &Fs, root: &Address, node: &Node) -> Result<Stored, Refusal> {
-        Ok(Stored {
-            fs: fs.clone(),
-            at: root.join(&node.path)?,
-            when: When::Lsn(node.seen_lsn),
+    fn of(fs: &Fs, root: &Address, node: &Node) -> BoxFuture<'static, Result<Stored, Refusal>> {
+        let (fs, root, path) = (fs.clone(), root.clone(), node.path.clone());
+        let when = When::Lsn(node.seen_lsn);
+        Box::pin(async move {
+            let at = fs.address_below(&root, &path, when).await?;
+            Ok(Stored { fs, at, when })
         })
     }
 

@@ -14,7 +14,7 @@ use super::going::Going;
 use super::read_only::ReadOnly;
 use crate::alone::Alone;
 use crate::attributes::{self, On, Unset};
-use crate::compare::{Changes, Node, Side, Unfinished};
+use crate::compare::{Changes, Node, Side, Unfinished, shown_below};
 use crate::extended::{self, Original};
 use crate::get::Get;
 use crate::opened::{For, Opened};
@@ -199,9 +199,7 @@ impl Act {
         let (mut local, remote) = self.sides_of(path);
         if let Way::Copy(Copying { from, .. }) = &self.way {
             // The refusal of a copy names its target.
-            local = from
-                .join(path)
-                .map_or(local, |from| from.to_string().into());
+            local = shown_below(from, path).into();
         }
         self.tally.failed(&local, remote, refusal);
     }
@@ -325,7 +323,8 @@ impl Act {
         path: &[u8],
         jobs: usize,
     ) -> Result<(), Refusal> {
-        let (from, to) = (from.join(path)?, local::below(to, path));
+        let from = get.fs.address_below(from, path, get.when).await?;
+        let to = local::below(to, path);
         let entry = get.fs.stat(&from, get.when).await?;
         let root = get_tree::Directory::new(to, from, &entry);
         schedule::run(&self.env, get.clone(), root, jobs).await;
@@ -365,7 +364,8 @@ impl Act {
         Getting { from, get, to }: &Getting,
         path: &[u8],
     ) -> Result<(), Refusal> {
-        let (from, to) = (from.join(path)?, local::below(to, path));
+        let from = get.fs.address_below(from, path, get.when).await?;
+        let to = local::below(to, path);
         let entry = get.fs.stat_with_content(&from, get.when).await?;
         get_file::get(get, &to, &from, entry.value).await;
         Ok(())
@@ -410,7 +410,8 @@ impl Act {
                     extended::put(put, &local::below(from, path), &to.join(path)?).await
                 }
                 Way::Get(Getting { from, get, to }) => {
-                    extended::get(get, &from.join(path)?, &local::below(to, path)).await
+                    let from = get.fs.address_below(from, path, get.when).await?;
+                    extended::get(get, &from, &local::below(to, path)).await
                 }
                 Way::Copy(Copying {
                     fs,
@@ -419,7 +420,7 @@ impl Act {
                     put,
                     to,
                 }) => {
-                    let (at, when) = (&from.join(path)?, *when);
+                    let (at, when) = (&fs.address_below(from, path, *when).await?, *when);
                     extended::copy(Original { fs, at, when }, put, &to.join(path)?).await
                 }
             })

@@ -79,8 +79,18 @@ fn check_copies(system: &System, deep: &str, chain: &str) {
         assert!(ended.stderr.contains(&first), "{}", ended.stderr);
         assert!(system.steps(&format!("cat {target}/z")) == bytes);
     }
-    // A sync does not look into what only its target has.
     system.steps("mkdir /empty; sync /empty /d --dry-run; sync /empty /d");
+    system.steps(&format!(
+        "diff {deep} /short --checksum; diff {deep} short --checksum"
+    ));
+    system.steps(&format!(
+        "sync {deep} /synced; sync {deep} synced --exclude x"
+    ));
+    system.steps("diff /short /synced; diff /synced synced");
+    system.steps(&format!("rm -r /s/{chain}/e"));
+    system.steps(&format!("mv /synced /s/{chain}/e"));
+    system.steps("diff /d /s; sync /d /s");
+    assert_eq!(system.json("sync /empty /s --delete")["removed"], 21);
 
     // A file needs no address to be compared.
     let (name, upper) = ("f".repeat(250), &chain[..7 * 251 - 1]);

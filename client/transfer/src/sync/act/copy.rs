@@ -44,8 +44,8 @@ impl Act {
         replaces: bool,
     ) -> Result<(), Refusal> {
         let (fs, put) = (&copying.fs, &copying.put);
-        let (from, at) = (copying.from.join(path)?, copying.to.join(path)?);
-        let when = When::Lsn(node.seen_lsn);
+        let (at, when) = (copying.to.join(path)?, When::Lsn(node.seen_lsn));
+        let from = fs.address_below(&copying.from, path, when).await?;
         if node.kind == Kind::Symlink {
             let made = put
                 .fs
