@@ -147,7 +147,7 @@ fn begin_again(pin: &v1::NamedPin) -> String {
         }
         v1::NamedPinKind::Archive if is_dropped_schedule(pin) => {
             format!(
-                "schedule backups to a new archive: dfsctl backup schedule NEW_TARGET --name {name}"
+                "the schedule continues when its archive works again; otherwise use a new one: dfsctl backup schedule NEW_TARGET --name {name}"
             )
         }
         v1::NamedPinKind::Consumer if !pin.id().is_of_backup() => {
