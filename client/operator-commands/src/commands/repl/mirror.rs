@@ -219,13 +219,20 @@ fn named(seen: &v1::HistoryAnswer, name: &str) -> Outcome<v1::Mirror> {
 }
 
 /// Changes the settings of the mirror `name`. Its copier changes them too, so this may take several attempts.
-async fn edit(call: &Call, own: &Cluster, name: &str, edit: impl Fn(&mut v1::Mirror)) -> Outcome {
+/// Returns those that it has replaced.
+async fn edit(
+    call: &Call,
+    own: &Cluster,
+    name: &str,
+    edit: impl Fn(&mut v1::Mirror),
+) -> Outcome<v1::Mirror> {
     loop {
         let seen = history(call, &own.connector).await?;
-        let mut mirror = named(&seen, name)?;
+        let replaced = named(&seen, name)?;
+        let mut mirror = replaced.clone();
         edit(&mut mirror);
         if call.options.dry_run || set(own, &seen, Some(mirror)).await? {
-            return Ok(());
+            return Ok(replaced);
         }
     }
 }
@@ -418,23 +425,19 @@ async fn change(
         (mirror.source, mirror.bytes_per_s) = (source.clone(), args.bytes_per_s());
         mirror.is_closed = false;
     };
-    Box::pin(edit(call, own, &args.name, update)).await?;
+    let replaced = Box::pin(edit(call, own, &args.name, update)).await?;
     args.report(call, "MirrorChanged", 0, "")?;
-    let removes = match call.options.dry_run {
-        true => "would remove",
-        false => "has removed",
+    let (removes, cancels) = match call.options.dry_run {
+        true => ("would remove", "would cancel"),
+        false => ("has removed", "has cancelled"),
     };
-    if present.is_closed {
-        let cancels = match call.options.dry_run {
-            true => "would cancel",
-            false => "has cancelled",
-        };
+    if replaced.is_closed {
         call.messages.note(&format!(
             "warning: this {cancels} the promotion\n  do: if the mirror should be promoted, run: dfsctl repl promote {}",
             args.name
         ));
     }
-    let limit = present.bytes_per_s;
+    let limit = replaced.bytes_per_s;
     if args.bandwidth.is_none() && limit > 0 {
         call.messages.note(&format!(
             "warning: this {removes} the limit of {}/s\n  do: if the mirror needs it, run this again with --bandwidth {limit}",
@@ -445,7 +448,7 @@ async fn change(
         let source = source.as_ref();
         source.is_some_and(|it| !it.access_key.is_empty() || !it.certificate_file.is_empty())
     };
-    if signs_in(&present.source) && !signs_in(&source) {
+    if signs_in(&replaced.source) && !signs_in(&source) {
         call.messages.note(&format!(
             "warning: this {removes} the credentials for the source\n  do: if the mirror needs them, run this again with --peer-ca and the flags after it"
         ));

@@ -19,11 +19,12 @@ fn the_target_shows_that_a_cluster_was_set_back() {
         for number in 0..12 {
             ok(&other, &format!("mkdir /{number}"));
         }
-        for _ in 0..2 {
-            let said = system.refused(2, RUN.split(' '));
+        for line in [RUN, RUN, "repl resume demo"] {
+            let said = system.refused(2, line.split(' '));
             assert!(said.contains(&format!("the {side} has lost")), "{said}");
             has_state(&other, "failing");
         }
+        ok(&system, "repl pause demo");
         stale.exchange_disks();
         ok(&system, RUN);
         has_state(&other, "active");

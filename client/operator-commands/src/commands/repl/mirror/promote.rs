@@ -8,12 +8,15 @@ use dfs_cli::{Exit, ask, calendar, figures, quote};
 use dfs_fs::{Status, When};
 use dfs_wire::{Code, v1};
 use serde_json::json;
+use std::time::Duration;
 
 /// A source counts as lost after this time without an answer, if a question has failed too.
 /// The materializers ask it five times a second.
 const SILENT_US: u64 = 3_000_000;
 /// Each question to the source is answered or fails well within this time, unless its materializer hangs.
 const UNDECIDED_US: u64 = 60_000_000;
+/// A command that waits asks this often whether its promotion was cancelled.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 const CANNOT_TELL: &str = "the mirror cannot tell whether another cluster accepts changes";
 const MAKE_SURE: &str = "If the mirror should continue, see dfsctl status. Otherwise stop the other cluster or its clients, and add --force";
@@ -268,11 +271,15 @@ async fn take_back(
 /// ends the wait.
 async fn serving(call: &Call, own: &Cluster) -> Outcome {
     let mut deadline = call.env.now() + call.options.timeout();
+    let mut next_check = call.env.now();
     loop {
         let trouble = match Box::pin(own.fs.status()).await {
             Ok(status) if is_served(&status) => return Ok(()),
             Ok(status) => {
-                Box::pin(check_not_cancelled(call, own)).await?;
+                if call.env.now() >= next_check {
+                    Box::pin(check_not_cancelled(call, own)).await?;
+                    next_check = call.env.now() + CHECK_EVERY;
+                }
                 trouble_of(&status)
             }
             // FOLD-Y6: the users of the source are in force now.
