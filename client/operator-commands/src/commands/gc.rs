@@ -13,6 +13,7 @@ use dfs_cli::call::Call;
 use dfs_cli::failure::Outcome;
 use dfs_cli::figures;
 use dfs_cli::moment::microseconds;
+use dfs_cli::profile::{self, Profiles};
 use dfs_cli::remote::Cluster;
 use dfs_fs::{Code, Moment, Refusal, Seen, When};
 use dfs_wire::jobs::GarbageKept;
@@ -85,7 +86,8 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
             ),
         };
         let question = format!(
-            "free {freed}? Files that were deleted or overwritten before {since} can then no longer be read or restored"
+            "free {freed}{}? Files that were deleted or overwritten before {since} can then no longer be read or restored",
+            which_cluster(call)?
         );
         ask::confirm(&question, call.options.yes)?;
         fs.forget_history(until.lsn).await?;
@@ -108,7 +110,24 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     fields["awaits_holder"] = awaits_holder.into();
     fields["dry_run"] = would.into();
     let text = report.text(call.output.is_wide());
-    call.output.data("Garbage", lsn, fields, b"", &text)
+    call.output.data("Garbage", lsn, fields, b"", &text)?;
+    if keep.is_some() && !would {
+        report
+            .further_steps()
+            .for_each(|it| call.messages.note(&it));
+    }
+    Ok(())
+}
+
+/// Names the profile if there are several, because the command is often pasted from the advice of another cluster.
+fn which_cluster(call: &Call) -> Outcome<String> {
+    let (Some(name), _) = call.connections.own_profile()? else {
+        return Ok(String::new());
+    };
+    Ok(match Profiles::load(&profile::path()?)?.profiles.len() {
+        0 | 1 => String::new(),
+        _ => format!(" in the cluster of the profile {name}"),
+    })
 }
 
 /// Returns whether deletions wait for a second holder of buckets (FOLD-H6), and says so.

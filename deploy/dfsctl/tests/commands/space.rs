@@ -1,6 +1,6 @@
 //! Tests that the space of deleted files is returned to the disk, and that existing files keep all bytes.
 use crate::host::{Host, live_units};
-use crate::system::{System, pause};
+use crate::system::{System, pause, until};
 use serde_json::Value;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -95,6 +95,23 @@ fn deleted_files_give_their_space_back() {
     system.ok(["dev", "down"]);
     system.ok(["dev", "up", "--port", "0"]);
     assert_eq!(system.run(["cat", "/kept"]).stdout, kept);
+}
+
+#[test]
+fn the_note_about_removed_directories_leads_to_free_space() {
+    let system = System::up();
+    system.write("tree/f", noise(3, MIB));
+    system.steps("put tree /tree; rm -r /tree");
+    let is_noted = || {
+        let said = system.run("gc run --keep 0s -y".split(' ')).stderr;
+        said.contains("repeat this command")
+    };
+    assert!(is_noted());
+    until("is the note gone", || (!is_noted()).then_some(()));
+    let sums = system.json("gc run");
+    for kept in ["live", "history", "below_removed_directories"] {
+        assert_eq!(sums[kept]["bytes"], 0, "{sums:#}");
+    }
 }
 
 /// The primary asks the units for their disks only every ten seconds.

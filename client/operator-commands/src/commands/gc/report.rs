@@ -96,6 +96,27 @@ impl Report {
         lines.join("\n")
     }
 
+    /// Returns the notes about space that one deletion of the history does not free.
+    pub(super) fn further_steps(&self) -> impl Iterator<Item = String> {
+        let steps = [
+            (
+                &self.space.awaits_sessions,
+                "the clients that stored it have ended their sessions",
+                "wait a minute after a command, and about an hour for a mount or a gateway; or unmount or restart that",
+            ),
+            (
+                &self.space.awaits_floor,
+                "job/collect has emptied the removed directories, and the history of that is deleted too",
+                "if you need the space now, repeat this command every minute until this note is gone",
+            ),
+        ];
+        let open = steps.into_iter().filter(|it| it.0.sum.extents > 0);
+        open.map(|(unused, until, step)| {
+            let bytes = figures::bytes(unused.sum.stored_bytes);
+            format!("note: {bytes} are not freed until {until}\n  do: {step}")
+        })
+    }
+
     fn copy_lines(&self, fate: &str) -> Vec<String> {
         let Some(copies) = &self.copies else {
             return vec!["orphaned copies are unknown: the primary has not reported which copies the units are to delete".into()];
