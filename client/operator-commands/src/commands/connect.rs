@@ -69,6 +69,12 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         call.messages
             .note(&format!("profile {name} is saved and in use"));
     }
+    if Box::pin(cluster.fs.branch(name)).await.is_ok() {
+        call.messages.warning(&format!(
+            "warning: the cluster has a branch {name}, but with this profile the address {name}:/ means its main tree\n  \
+             do: write {name}:{name}:/ for the branch, or give the profile another name"
+        ));
+    }
     tell(call, &cluster).await
 }
 

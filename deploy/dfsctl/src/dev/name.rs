@@ -138,12 +138,19 @@ impl Name {
         Err(Failure::new(Exit::Conflict, what, why, advice))
     }
 
+    /// Keeps the credentials of the profile that is replaced. Otherwise warns, because the files would seem to be lost.
     fn keep(&self, call: &Call) -> Outcome {
-        if !call.options.dry_run
-            && let Some(note) = Profiles::change(|all| Ok(all.keep_aside(&self.profile, PROFILE)))?
-        {
-            call.messages.note(&note);
+        if call.options.dry_run {
+            return Ok(());
         }
+        let name = &self.profile;
+        let kept = Profiles::change(|all| Ok(all.keep_aside(name, PROFILE)))?;
+        call.messages.note(&kept.unwrap_or_else(|| {
+            format!(
+                "note: the profile \"{name}\" referred to another system, which is stopped or deleted\n  \
+                 do: if you meant that one, stop this one, and start the other with its --dir"
+            )
+        }));
         Ok(())
     }
 
