@@ -1,5 +1,6 @@
 //! An invocation of dfsctl: one part for each of its jobs.
 use crate::connections::Connections;
+use crate::connections::advice::advises_command;
 use crate::connections::cause::Diagnose;
 use crate::exit::{Exit, WorstExit};
 use crate::failure::{Failure, Outcome};
@@ -99,7 +100,18 @@ impl Call {
     pub fn failed(&self, failure: &Failure) {
         self.exit.add(failure.exit);
         self.output.failed();
-        self.messages.failure(failure);
+        self.tell_failure(failure);
+    }
+
+    /// Prints a failure without counting it. If its advice has a command, it also says how that reaches the right cluster.
+    pub fn tell_failure(&self, failure: &Failure) {
+        let mut failure = failure.clone();
+        if advises_command(&failure.advice)
+            && let Some(how) = self.connections.how_to_reach_any()
+        {
+            failure.advice = format!("{} ({how})", failure.advice);
+        }
+        self.messages.failure(&failure);
     }
 
     /// Reports the last failure, and returns the exit code of the whole invocation.
@@ -109,6 +121,11 @@ impl Call {
             .filter_map(Result::err)
         {
             self.failed(&failure);
+        }
+        if self.messages.has_advised()
+            && let Some(how) = self.connections.how_to_reach_own()
+        {
+            self.messages.warning(&how);
         }
         let current = || self.connections.named(None).ok().flatten();
         let recorded = self.output.operations.recorded();

@@ -1,4 +1,5 @@
 //! The connections of a command: chooses the profiles of its clusters, and connects to each cluster once.
+pub(crate) mod advice;
 pub mod answering;
 pub mod cause;
 pub(crate) mod credentials;
@@ -18,7 +19,7 @@ use dfs_rpc::connector::NodeConnector;
 use dfs_rpc::roles::Connector;
 use profile::{Profile, Profiles, SEQUENCER_DEFAULT};
 use remote::Cluster;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
@@ -39,6 +40,8 @@ pub struct Connections {
     current: OnceLock<Option<String>>,
     /// The profile that a command sets for all addresses that name none.
     chosen: OnceLock<String>,
+    /// The profiles whose clusters have answered.
+    used: Mutex<BTreeSet<Option<String>>>,
 }
 
 #[derive(Default)]
@@ -62,6 +65,7 @@ impl Connections {
             cause: Mutex::default(),
             current: OnceLock::new(),
             chosen: OnceLock::new(),
+            used: Mutex::default(),
         }
     }
 
@@ -156,8 +160,10 @@ impl Connections {
 
     /// Returns the cluster of the profile, or of the one in use. Connects only once.
     pub async fn cluster_of(&self, profile: Option<&str>) -> Outcome<Cluster> {
-        let cluster = self.open_once(self.named(profile)?).await?;
+        let name = self.named(profile)?;
+        let cluster = self.open_once(name.clone()).await?;
         self.check_replaced(profile, &cluster.connector).await?;
+        locked(&self.used).insert(name);
         Ok(cluster)
     }
 
@@ -213,6 +219,7 @@ impl Connections {
         let found = self.profile(self.profile_in_use())?;
         let reached = self.reach(&found).await?;
         self.check_replaced(self.profile_in_use(), &reached).await?;
+        locked(&self.used).insert(self.named(self.profile_in_use())?);
         Ok(reached)
     }
 

@@ -216,7 +216,7 @@ pub(crate) fn tell_unset(call: &Call, summary: &Summary) {
         .filter(|unset| !is_of_other_owner(unset));
     for unset in failed {
         call.exit.add(Exit::Partial);
-        call.messages.failure(&unset_failure(unset));
+        call.tell_failure(&unset_failure(unset));
     }
     if let Some(line) = other_owners(&summary.not_kept) {
         call.messages.note(&line);
@@ -283,14 +283,12 @@ fn tell_failures(call: &Call, did: &str, ended: &Ended) {
             Subject::LocalFile => failure.what,
         };
         exit = exit.worse(failure.exit);
-        call.messages
-            .failure(&cause::explained(failure, stops.as_ref()));
+        call.tell_failure(&cause::explained(failure, stops.as_ref()));
     }
     if let Some(refusal) = summary.stopped.as_ref().filter(|_| exit == Exit::Done) {
         let failure = Failure::from(refusal.clone());
         exit = failure.exit;
-        call.messages
-            .failure(&cause::explained(failure, stops.as_ref()));
+        call.tell_failure(&cause::explained(failure, stops.as_ref()));
     }
     call.exit.add(verdict(exit, done_of(&summary.counts) > 0));
 }

@@ -100,7 +100,7 @@ async fn copy(
         keep,
         no_replace: args.no_replace,
         jobs: args.jobs.into(),
-        tell: |call, failure| call.messages.failure(failure),
+        tell: |call, failure| call.tell_failure(failure),
     };
     call.undoing.may_replace(&to).await;
     let copied = copying.copy(&seen, &to).await;

@@ -99,7 +99,7 @@ async fn ask(call: &Call, connector: &Arc<NodeConnector>) -> Outcome<Vec<Process
 fn away(call: &Call, screen: &Screen, failure: &Failure) -> Outcome {
     let text = format!("{}: {}\ntrying again …", failure.what, failure.why);
     if !screen.draw(call, &text)? {
-        call.messages.failure(failure);
+        call.tell_failure(failure);
     }
     Ok(())
 }

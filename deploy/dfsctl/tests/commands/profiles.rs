@@ -393,3 +393,73 @@ fn connect_keeps_the_key_of_another_cluster() {
             .contains("access key")
     );
 }
+
+#[test]
+fn advice_says_how_to_reach_a_cluster_that_is_not_the_current_one() {
+    let system = System::up();
+    let _second = Second(&system, "other");
+    let port = port(
+        &system,
+        &["--profile", "two", "--dir", "other", "--port", "0"],
+    );
+    let sequencers = format!("--sequencers 127.0.0.1:{port}");
+    for (line, flag) in [
+        ("ls /@2001-01-01", None),
+        ("--profile dev ls /@2001-01-01", None),
+        ("--profile two ls /missing", None),
+        ("--profile two ls /@2001-01-01", Some("--profile two")),
+        ("ls two:/@2001-01-01", Some("--profile two")),
+        (&format!("{sequencers} ls /@2001-01-01"), Some(&sequencers)),
+    ] {
+        let said = system.refused(3, line.split(' '));
+        let added = said
+            .split_once("(add ")
+            .and_then(|it| it.1.split_once(" to the commands"));
+        assert_eq!(added.map(|it| it.0), flag, "{line}: {said}");
+    }
+    let mut by_variable = system.command(["--profile", "dev", "ls", "/@2001-01-01"]);
+    let ended = Ended::of(
+        by_variable
+            .env("DFSCTL_PROFILE", "two")
+            .output()
+            .expect("it runs"),
+    );
+    assert!(ended.stderr.contains("(add --profile dev "), "{ended:?}");
+
+    // A transfer reports its failures by itself.
+    system.write("f", "too large");
+    system.steps("mkdir two:/q; quota set two:/q --bytes 1");
+    let said = system.refused(10, "put f two:/q/f".split(' '));
+    assert!(said.contains("(add --profile two "), "{said}");
+
+    let noted = system
+        .run("--profile two gc run --keep 1d".split(' '))
+        .stderr;
+    assert!(
+        noted.ends_with("add --profile two to the commands for this cluster\n"),
+        "{noted}"
+    );
+    system.steps("mkdir /changed");
+    let asked = system.refused(2, "gc run --keep 0s".split(' '));
+    assert!(
+        asked.contains("in the cluster of the profile dev?"),
+        "{asked}"
+    );
+}
+
+#[test]
+fn a_profile_does_not_change_the_meaning_of_an_address_silently() {
+    let system = System::up();
+    let address = format!("127.0.0.1:{}", port(&system, &[]));
+    system.steps("branch create trial");
+    for (name, is_hidden) in [("plain", false), ("trial", true)] {
+        let said = system.run(["connect", &address, "--name", name]).stderr;
+        assert_eq!(said.contains("write trial:trial:/"), is_hidden, "{said}");
+    }
+    system.steps("mkdir trial:trial:/new; test -d dev:trial:/new; dev down");
+
+    let _second = Second(&system, "other");
+    let said = system.run("dev up --dir other --port 0".split(' ')).stderr;
+    assert!(said.contains("referred to another system"), "{said}");
+    system.steps("dev down --dir other; dev up --dir dev --port 0; test -d plain:trial:/new");
+}
