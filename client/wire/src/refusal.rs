@@ -222,7 +222,8 @@ fn advice(code: Code) -> &'static str {
             "dfsctl status names the units that may still have it: start one of them again"
         }
         Code::LogWentBack => {
-            "Keep all data directories, and run dfsctl status: a directory was replaced by an older copy"
+            "Keep all data directories: one was replaced by an older copy, most likely that of a sequencer. Put its newest \
+             copy back. If there is none, see dfsctl offline log promote --help"
         }
     }
 }

@@ -174,7 +174,11 @@ impl ShardLoop {
                         "LSN {applied} is folded, and the log ends before {}",
                         end.next_lsn
                     );
-                    return Err(Refusal::new(Code::LogWentBack, "the log", why));
+                    return Err(Refusal::new(
+                        Code::LogWentBack,
+                        "the log has gone back",
+                        why,
+                    ));
                 }
                 Ok(end) => end.next_lsn,
                 Err(refusal) if refusal.is_retryable() => {

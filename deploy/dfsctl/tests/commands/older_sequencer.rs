@@ -135,3 +135,25 @@ fn a_system_of_one_process_names_the_older_copy_when_it_starts() {
     system.ok(["dev", "up", "--port", "0"]);
     assert_eq!(system.ok(["ls", "-o", "name", "/"]), "/d\n");
 }
+
+#[test]
+fn a_single_process_names_the_command_that_replaces_its_sequencer() {
+    let system = System::up();
+    let own = system.path("dev/sequencer-1");
+    system.steps("mkdir /first; dev down");
+    copy_directory(&own, &system.path("older"));
+    system.steps("dev up --port 0; mkdir /second; mkdir /third; dev down");
+    for left in [Some(system.path("older")), None] {
+        std::fs::remove_dir_all(&own).expect("removed");
+        if let Some(older) = left {
+            copy_directory(&older, &own);
+        }
+        let ended = system.run("dev up --port 0".split(' '));
+        assert_eq!(ended.code, 8, "{ended:?}");
+        assert!(
+            ended.stderr.contains("dfsctl offline log promote"),
+            "{ended:?}"
+        );
+    }
+    system.steps("offline log promote dev --to dev/sequencer-1; dev up --port 0; test -d /third");
+}

@@ -306,6 +306,7 @@ fn check_journals(place: &Place, voters: usize) -> anyhow::Result<()> {
     let why = format!(
         "it is missing; the order of the records of cluster {cluster} was stored in it; the records themselves are still in {held}; nothing was changed"
     );
-    let advice = "Restore the directory as it was at the last stop; for a new cluster, choose an empty data directory";
+    let advice = "Restore the directory as it was at the last stop. If it is lost, the log units can replace it: see dfsctl \
+                  offline log promote --help. For a new cluster, choose an empty data directory";
     Err(Refusal::new(Code::Lost, what, why).advice(advice).into())
 }
