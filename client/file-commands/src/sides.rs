@@ -8,6 +8,7 @@ use dfs_cli::json;
 use dfs_cli::output::Item;
 use dfs_cli::quote;
 use dfs_cli::{Call, ResolvedAddress};
+use dfs_fs::Kind;
 use dfs_transfer::compare::{Changes, Node, Pair, Side};
 use serde_json::{Value, json};
 use std::ffi::OsStr;
@@ -86,6 +87,13 @@ pub(crate) fn become_of(pair: &Pair, attributes: bool) -> Option<Become> {
         }
         _ => None,
     }
+}
+
+/// Returns whether two files of one size count as different, although the checksum of one is not known.
+pub(crate) fn differs_by_time_alone(pair: &Pair) -> bool {
+    let (changes, mut nodes) = (&pair.changes, pair.left.iter().chain(&pair.right));
+    let is_in_doubt = changes.content && changes.mtime && !changes.kind && !changes.size;
+    is_in_doubt && nodes.any(|it| it.kind == Kind::File && it.crc32c.is_none())
 }
 
 /// Returns a line such as `~ a/b (size 10 → 12, content)` and its JSON.
@@ -196,6 +204,8 @@ pub(crate) struct Differences {
     pub(crate) unread: u64,
     /// The number of entries that a sync would refuse to change.
     pub(crate) refused: u64,
+    /// The number of changed files whose contents were not compared.
+    pub(crate) by_time: u64,
 }
 
 /// Returns text such as `3 differences: 1 added, 2 changed`.
@@ -249,7 +259,7 @@ mod tests {
             super::sum(Differences {
                 counts,
                 unread,
-                refused: 0,
+                ..Differences::default()
             })
         };
         assert_eq!(sum([0, 0, 0], 0), "no difference");

@@ -7,7 +7,7 @@ use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::output::Column;
-use dfs_cli::quote;
+use dfs_cli::{figures, quote};
 use dfs_fs::Refusal;
 use dfs_transfer::compare::{CompareOptions, Pair, Side};
 use dfs_transfer::{Obstacle, Specials};
@@ -89,6 +89,12 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     };
     let comparison = Comparison::new(&call.env, left, right, options);
     let found = print(call, comparison, shown).await?;
+    if found.by_time > 0 && !args.checksum {
+        let files = figures::count(found.by_time, "file counts", "files count");
+        call.messages.note(&format!(
+            "note: {files} as changed only because the times differ; --checksum compares the contents"
+        ));
+    }
     call.messages.note(&sides::sum(found));
     if found.counts.iter().any(|count| *count > 0) {
         call.exit.add(Exit::Other);
@@ -174,6 +180,7 @@ pub(crate) async fn print(
             continue;
         }
         found.counts[became as usize] += 1;
+        found.by_time += u64::from(sides::differs_by_time_alone(&pair));
         list.push(lsn, sides::item(&pair, became, shown.attributes))?;
     }
     list.end(lsn, false)?;

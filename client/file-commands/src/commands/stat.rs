@@ -111,7 +111,9 @@ fn lines(
             if let Some(compressed) = &stored.compressed {
                 lines.push(("compressed", compressed.shown()));
             }
-            lines.push(("crc32c", entry::checksum(entry).unwrap_or_default()));
+            let crc32c = entry::checksum(entry).filter(|_| entry.crc32c != 0 || entry.size == 0);
+            let unknown = || "not stored; dfsctl checksum computes it".to_owned();
+            lines.push(("crc32c", crc32c.unwrap_or_else(unknown)));
         }
         Kind::Directory => lines.push(("entries", figures::thousands(entry.children))),
         Kind::Symlink => lines.push(("target", quote::shown(&entry.link_target))),

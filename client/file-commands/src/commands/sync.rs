@@ -17,6 +17,7 @@ use dfs_cli::{Call, ResolvedAddress};
 use dfs_fs::Address;
 use dfs_transfer::{Progress, SyncOptions, TransferOptions, sync};
 use std::ffi::OsString;
+use std::path::Path;
 use std::sync::Arc;
 
 #[derive(clap::Args, Debug)]
@@ -105,6 +106,9 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         return Err(Failure::usage(what, why, advice));
     };
     diff::exists(call, &from.side(), &args.from, "sync").await?;
+    if let (Some(_), Some(to)) = (from.place(), to.place()) {
+        Box::pin(warn_if_local_is_meant(call, to, args.to.as_ref())).await;
+    }
     if let Some(to) = to.place().filter(|_| args.delete) {
         Box::pin(warn_before_sync(call, from.side(), to, args.options())).await;
     }
@@ -115,6 +119,23 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         ask_about_removals(call, &from, &to, &args).await?;
     }
     transfer(call, &from, &to, place, &args).await
+}
+
+/// Warns if a new target in the cluster has the path of a local directory, or lies in one that the cluster lacks.
+/// A copy that was meant for this machine would otherwise never leave the cluster.
+async fn warn_if_local_is_meant(call: &Call, to: &ResolvedAddress, typed: &Path) {
+    let both = std::iter::successors(Some(to.at.clone()), Address::parent).zip(typed.ancestors());
+    let mut nearest = both.take(2).filter(|_| typed.is_absolute());
+    let Some((at, _)) = nearest.find(|(at, local)| !at.is_root() && local.is_dir()) else {
+        return;
+    };
+    if matches!(to.fs.find(&at, to.when).await, Ok(None)) {
+        let local = quote::for_shell(&[b"file:", typed.as_os_str().as_encoded_bytes()].concat());
+        call.messages.warning(&format!(
+            "warning: {} is an address in the cluster, so nothing is copied to this machine\n  do: for the local path, write {local}",
+            to.typed
+        ));
+    }
 }
 
 /// The question names this many of the entries that would be removed.

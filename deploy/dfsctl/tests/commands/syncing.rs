@@ -144,3 +144,38 @@ fn versions_with_equal_checksums_are_transferred() {
         assert!(bytes == second, "{line}");
     }
 }
+
+#[test]
+fn a_new_target_with_the_path_of_a_local_directory_gets_a_warning() {
+    let system = System::up();
+    let file = system.write("backup/kept", "");
+    let local = file.parent().and_then(|it| it.to_str()).expect("a path");
+    system.steps("mkdir /photos");
+    for (line, warns) in [
+        (format!("sync /photos {local} --dry-run"), true),
+        (format!("sync /photos {local}/new --dry-run"), true),
+        (format!("sync /photos file:{local}"), false),
+        ("sync /photos /no-local-directory/new".to_owned(), false),
+        (format!("sync backup {local}"), false),
+        (format!("sync /photos {local}/new"), false),
+    ] {
+        let ended = system.run(line.split(' '));
+        let is_warned = ended.stderr.contains(&format!("write file:{local}"));
+        assert_eq!((ended.code, is_warned), (0, warns), "{line}: {ended:?}");
+    }
+}
+
+#[test]
+fn a_checksum_that_is_not_stored_is_not_shown_as_a_difference_in_bytes() {
+    let system = System::up();
+    system.write("f", "bytes".repeat(20_000));
+    system.steps("put f /a; put f /b; truncate -s 80000 /a; truncate -s 80000 /b");
+    let ended = system.run(["diff", "/a", "/b"]);
+    assert!(
+        ended.stderr.contains("only because the times differ"),
+        "{ended:?}"
+    );
+    system.steps("diff /a /b --checksum");
+    let shown = system.steps("stat /a");
+    assert!(shown.contains("not stored; dfsctl checksum"), "{shown}");
+}
