@@ -17,6 +17,11 @@ use dfs_wire::v1::change_shards::Change;
 use dfs_wire::{CONTROL_SHARD, v1};
 use serde_json::json;
 use std::ffi::{OsStr, OsString};
+use std::time::Duration;
+
+const ASK_EVERY: Duration = Duration::from_millis(20);
+/// A running materializer needs a few records to take a shard over.
+const TAKE_OVER_WITHIN: Duration = Duration::from_secs(2);
 
 const COLUMNS: [Column; 5] = [
     Column::text("SHARD"),
@@ -158,6 +163,9 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let fs = fs.with_dry_run(dry_run);
     let done = send(&fs, change.clone()).await?;
     let (shard, lsn) = (done.entries, done.lsn);
+    if let (Change::MoveTo(to), false) = (&change, dry_run) {
+        Box::pin(await_take_over(call, &fs, to)).await;
+    }
     let noted = Box::pin(notes(&fs, &change)).await;
     let words = match change {
         Change::SplitAt(path) => format!("split off shard {shard} at {}", quote::shown(&path)),
@@ -192,6 +200,25 @@ async fn send(fs: &Fs, change: Change) -> Result<Committed, Refusal> {
     match fs.shards().await {
         Err(refusal) if refusal.code() != Code::Denied => Err(refusal),
         _ => fs.change_shards(change).await,
+    }
+}
+
+/// Waits briefly until the list shows the new primary. The move is recorded, so it does not fail if that takes longer.
+async fn await_take_over(call: &Call, fs: &Fs, to: &v1::MoveShard) {
+    let is_of_other = |all: &v1::ShardList| {
+        all.primary(to.shard)
+            .is_none_or(|it| it.node_id != to.node_id)
+    };
+    let waiting = async {
+        while fs.shards().await.is_ok_and(|seen| is_of_other(&seen.value)) {
+            call.env.sleep(ASK_EVERY).await;
+        }
+    };
+    if call.env.timeout(TAKE_OVER_WITHIN, waiting).await.is_err() {
+        call.messages.note(&format!(
+            "node/{} has not taken over yet; until then, the primary of the cluster plans the changes of the shard",
+            to.node_id
+        ));
     }
 }
 
