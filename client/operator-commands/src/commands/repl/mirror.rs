@@ -551,17 +551,24 @@ pub(super) async fn own(call: &Call) -> Outcome<Option<Replication>> {
     let status = Box::pin(own.fs.status()).await?;
     let report = shown::report(&status).cloned().unwrap_or_default();
     let is_known = !report.name.is_empty();
-    Ok(Some(of_mirror(&v1::MirrorReport {
+    let report = v1::MirrorReport {
         name: mirror.name,
         source: mirror.source.unwrap_or_default().sequencers,
         bytes_per_s: mirror.bytes_per_s,
         is_closed: mirror.is_closed,
         is_seeding: report.is_seeding || mirror.wants_repair || !is_known,
         ..report
-    })))
+    };
+    // A mirror that has just started must not look empty to somebody who decides on its promotion.
+    let unloaded = match mirror.base {
+        Some(_) => "a copy of the source, which no materializer has loaded yet",
+        None => "-",
+    };
+    Ok(Some(of_mirror(&report, unloaded)))
 }
 
-fn of_mirror(report: &v1::MirrorReport) -> Replication {
+/// `unloaded` says what the mirror has while it reports no state.
+fn of_mirror(report: &v1::MirrorReport, unloaded: &str) -> Replication {
     let or_none = |is_known: bool, cell: String| if is_known { cell } else { "-".to_owned() };
     let (has_state, limit) = (report.lsn > 0, figures::bytes(report.bytes_per_s));
     let last = format!(
@@ -570,7 +577,7 @@ fn of_mirror(report: &v1::MirrorReport) -> Replication {
         calendar::format(report.log_time_us)
     );
     let mut details = vec![
-        ("HAS", or_none(has_state, last)),
+        ("HAS", if has_state { last } else { unloaded.to_owned() }),
         (
             "PROVEN",
             or_none(has_state, format!("lsn {}", report.proven_lsn)),
