@@ -64,7 +64,7 @@ impl FromStr for Moment {
         }
         calendar::parse(text).map(Moment::TimeUs).ok_or_else(|| {
             format!(
-                "`{text}` is not an LSN, `head`, a duration such as `-5m`, or a time with its zone"
+                "`{text}` is not an LSN, `head`, a duration such as `-5m`, a time with its zone, or `snap/NAME`"
             )
         })
     }

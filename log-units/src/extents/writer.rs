@@ -667,9 +667,5 @@ async fn write_mark(found: &Found, sync: bool) -> io::Result<()> {
 }
 
 pub(crate) fn no_space() -> Refusal {
-    Refusal::new(
-        Code::NoSpace,
-        "the extents of this unit",
-        "the disk is full",
-    )
+    Refusal::new(Code::NoSpace, "a log unit has no space", "the disk is full")
 }

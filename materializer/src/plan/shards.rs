@@ -179,10 +179,14 @@ fn check_node(planning: Planning<'_>, what: &str, node_id: u64) -> Result<(), Un
     let term = state::term(planning.folded, CONTROL_SHARD)?;
     let (why, advice) = if term.is_some_and(|term| term.owner.node_id == node_id) {
         let why = format!("node {node_id} is the primary of the cluster, and has shard 0");
-        (why, "Choose another materializer: dfsctl node list")
+        (
+            why,
+            "Choose another materializer: dfsctl status names them, and marks the primary",
+        )
     } else if !state::is_replica(planning.folded, CONTROL_SHARD, node_id)? {
         let why = format!("node {node_id} is not a materializer in the replica set");
-        let advice = "Choose a materializer from `dfsctl node list`. If it is one, raise the setting shard_replicas";
+        let advice = "Choose a materializer from `dfsctl node list`. One that has just started joins within seconds. \
+                      For a spare, raise the setting shard_replicas";
         (why, advice)
     } else {
         return Ok(());

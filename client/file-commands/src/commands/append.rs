@@ -100,7 +100,7 @@ async fn append_at(
     appended.map_err(|refusal: Refusal| {
         let mut failure = dfs_cli::Failure::from(refusal);
         if failure.exit == Exit::NotFound {
-            failure.advice = "Add --create to create the file".into();
+            failure.advice = "Add --create to create the file; its directory must exist".into();
         }
         failure
     })

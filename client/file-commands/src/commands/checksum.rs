@@ -83,11 +83,10 @@ fn item(place: &ResolvedAddress, sum: Seen<Checksum>, read: bool) -> Item {
 async fn compare(place: &ResolvedAddress) -> Outcome {
     let entry = place.fs.stat(&place.at, place.when).await?;
     if !entry.is_file() {
-        let what = format!("cannot read {}", place.typed);
         let why = format!("it is a {}", entry.kind.name());
         return Err(Failure::new(
             Exit::Conflict,
-            what,
+            "--read needs a file",
             why,
             "Name a file, or omit --read",
         ));

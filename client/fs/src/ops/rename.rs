@@ -19,11 +19,9 @@ impl Fs {
         // A file that is named by its inode may get back a former name.
         if from.known().is_none() && from != to && from.contains(to) {
             let what = format!("moving {from} to {to}");
-            return Err(Refusal::new(
-                Code::WrongKind,
-                what,
-                "a directory cannot be moved into itself",
-            ));
+            let why = "a directory cannot be moved into itself";
+            let advice = "Choose a target outside of this directory";
+            return Err(Refusal::new(Code::WrongKind, what, why).advice(advice));
         }
         let rename = v1::Rename {
             from: Some(from.to_wire()),

@@ -91,7 +91,8 @@ pub(crate) fn check_cycle(
     };
     if above.contains(&entry.inode) {
         let why = "a directory cannot be moved into itself";
-        return Err(operation.refuse(Code::WrongKind, why).into());
+        let advice = "Choose a target outside of this directory";
+        return Err(operation.refuse(Code::WrongKind, why).advice(advice).into());
     }
     Ok(())
 }
