@@ -15,7 +15,7 @@ use dfs_cli::figures;
 use dfs_cli::moment::microseconds;
 use dfs_cli::profile::{self, Profiles};
 use dfs_cli::remote::Cluster;
-use dfs_fs::{Code, Moment, Refusal, Seen, When};
+use dfs_fs::{Code, Moment, Refusal, Seen, Space, When};
 use dfs_wire::jobs::GarbageKept;
 use report::Report;
 
@@ -75,21 +75,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let awaits_holder = has_work && Box::pin(note_if_unconfirmed(call, &cluster, &status)).await;
     let would = call.options.dry_run;
     if let Some(until) = until.filter(|_| !would) {
-        let since = calendar::format(until.log_time_us);
-        let now = sums.garbage.sum.stored_bytes;
-        let freed = match sums.unused_bytes() - now {
-            0 => figures::bytes(now),
-            later => format!(
-                "{} now and {} later",
-                figures::bytes(now),
-                figures::bytes(later)
-            ),
-        };
-        let question = format!(
-            "free {freed}{}? Files that were deleted or overwritten before {since} can then no longer be read or restored",
-            which_cluster(call)?
-        );
-        ask::confirm(&question, call.options.yes)?;
+        confirm(call, &sums, until)?;
         fs.forget_history(until.lsn).await?;
     }
     if !would && keep.is_some_and(|keep| keep > 0) {
@@ -117,6 +103,25 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
             .for_each(|it| call.messages.note(&it));
     }
     Ok(())
+}
+
+/// Asks before the history up to `until` is deleted.
+fn confirm(call: &Call, sums: &Space, until: Moment) -> Outcome {
+    let since = calendar::format(until.log_time_us);
+    let now = sums.garbage.sum.stored_bytes;
+    let freed = match sums.unused_bytes() - now {
+        0 => figures::bytes(now),
+        later => format!(
+            "{} now and {} later",
+            figures::bytes(now),
+            figures::bytes(later)
+        ),
+    };
+    let question = format!(
+        "free {freed}{}? Files that were deleted or overwritten before {since} can then no longer be read or restored",
+        which_cluster(call)?
+    );
+    ask::confirm(&question, call.options.yes)
 }
 
 /// Names the profile if there are several, because the command is often pasted from the advice of another cluster.
