@@ -8,6 +8,7 @@
 //! - `record.rs`: formats records of the log for people
 //! - `proof_check.rs`: checks the proof of a record without a cluster
 //! - `screen.rs`: draws a screen repeatedly, for `status --watch` and `top`
+mod bucket_traces;
 mod commands;
 mod doctor;
 mod following;

@@ -1,6 +1,7 @@
 //! `dfsctl shard`: shows and changes how the paths of the tree are divided among materializers.
 mod copies;
 
+use crate::bucket_traces::is_in_bucket;
 use crate::status::gather::patiently;
 use clap::Subcommand;
 use clap::builder::{OsStringValueParser, TypedValueParser};
@@ -223,11 +224,15 @@ async fn await_take_over(call: &Call, fs: &Fs, to: &v1::MoveShard) {
 }
 
 /// Returns what a user may not expect of a change. An operator who may not read its path gets no notes.
-async fn notes(fs: &Fs, change: &Change) -> [Option<String>; 2] {
+async fn notes(fs: &Fs, change: &Change) -> Vec<Option<String>> {
     match change {
-        Change::SplitAt(path) => [missing(fs, path).await, divided_quota(fs, path).await],
-        Change::AddLease(path) => [missing(fs, path).await, None],
-        _ => [None, None],
+        Change::SplitAt(path) => vec![
+            missing(fs, path).await,
+            divided_quota(fs, path).await,
+            divided_bucket(fs, path).await,
+        ],
+        Change::AddLease(path) => vec![missing(fs, path).await],
+        _ => Vec::new(),
     }
 }
 
@@ -255,6 +260,15 @@ async fn divided_quota(fs: &Fs, path: &[u8]) -> Option<String> {
     Some(format!(
         "the split divides {directory}, which has a quota, so all changes below it go through the primary of the cluster; see deploy/docs/shards.md"
     ))
+}
+
+async fn divided_bucket(fs: &Fs, path: &[u8]) -> Option<String> {
+    let note = "the split seems to divide a bucket, so all changes of its objects go through the primary of the cluster; \
+                see deploy/docs/shards.md";
+    let at = Address::new(path).ok()?;
+    Box::pin(is_in_bucket(fs, &at))
+        .await
+        .then(|| note.to_owned())
 }
 
 async fn list(call: &Call, fs: &Fs) -> Outcome {

@@ -1,6 +1,6 @@
 //! Tests slices, and buckets of the block map, with three materializers in separate processes.
 use crate::host::{Host, problem};
-use crate::system::{assert_equal_trees, until};
+use crate::system::{System, assert_equal_trees, until};
 use serde_json::Value;
 
 const NAMES: [&str; 3] = ["one", "two", "three"];
@@ -191,4 +191,25 @@ fn show_retention_without_buckets(host: &mut Host) {
     for size in ["history_bytes", "pinned_bytes"] {
         assert_eq!(shown.get(size), Some(&Value::Null), "{shown}");
     }
+}
+
+#[test]
+fn a_shard_has_its_new_primary_when_its_move_returns() {
+    let system = System::new();
+    system.start("--materializers 3");
+    until("is it split", || {
+        (system.run("shard split /m".split(' ')).code == 0).then_some(())
+    });
+    let mut moves = 0;
+    until("is it moved", || {
+        for node in 1..=3 {
+            // The primary of the cluster is refused, and so is a node that has not joined yet.
+            let moved = system.run(format!("shard move 1 {node}").split(' '));
+            if moved.code == 0 && !moved.stderr.contains("not taken over") {
+                assert_eq!(system.json("shard get 1")["node_id"], node);
+                moves += 1;
+            }
+        }
+        (moves >= 6).then_some(())
+    });
 }

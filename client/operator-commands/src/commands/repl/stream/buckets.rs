@@ -1,13 +1,12 @@
 //! Warns of what a stream does to buckets of S3. A failed read only omits its warning.
-//!
-//! Only a gateway knows its root, so buckets are recognized by the traces that S3 leaves in the tree.
 use super::address_in;
+use crate::bucket_traces::{is_in_bucket, way_up};
 use bytes::Bytes;
 use dfs_cli::call::Call;
 use dfs_cli::quote::for_shell;
 use dfs_fs::{Address, Fs, ObjectAddress, Refusal, StreamEnd, When};
 use dfs_wire::objects::names::{Area, HiddenPath, hidden_key_below};
-use dfs_wire::objects::{HIDDEN, INFO, LIFECYCLE, behind};
+use dfs_wire::objects::{LIFECYCLE, behind};
 use dfs_wire::shards::overlap;
 use dfs_wire::v1::object_request::Wanted;
 use futures::future::join_all;
@@ -32,7 +31,7 @@ pub(super) async fn warn(call: &Call, ends: [&StreamEnd; 2], is_two_way: bool) {
     let mut buckets = [Vec::new(), Vec::new()];
     for (end, found) in ends.into_iter().zip(&mut buckets) {
         *found = Box::pin(buckets_of(end)).await;
-        if found.iter().any(|it| it.is_above) || Box::pin(is_prefix(end)).await {
+        if found.iter().any(|it| it.is_above) || Box::pin(is_in_bucket(&end.fs, &end.top)).await {
             call.messages.note(&format!(
                 "warning: {} seems to lie inside a bucket. The stream sends no earlier versions, and only reports keys that are \
                  not paths, such as p//a, or a beside a/b\n  do: if S3 writes there, replicate the whole bucket instead",
@@ -62,11 +61,6 @@ pub(super) async fn warn(call: &Call, ends: [&StreamEnd; 2], is_two_way: bool) {
 
 fn shown(end: &StreamEnd, at: &Address) -> String {
     for_shell(&address_in(&end.profile, at.path()))
-}
-
-/// Returns a directory and those above it, without the root, which is never a bucket.
-fn way_up(from: &Address) -> impl Iterator<Item = Address> {
-    std::iter::successors(Some(from.clone()), Address::parent).filter(|it| !it.is_root())
 }
 
 /// Returns the first objects below `top` that a bucket above it stores in `.s3`, each as its bucket and its key (FS-F21).
@@ -107,39 +101,6 @@ async fn hidden_keys(fs: &Fs, bucket: &Address, top: &Address) -> Result<Vec<Str
         }
     }
     Ok(keys)
-}
-
-/// Returns whether the directory of the stream is below a bucket, by other traces than its settings.
-async fn is_prefix(end: &StreamEnd) -> bool {
-    for (at, parent) in way_up(&end.top).zip(way_up(&end.top).skip(1)) {
-        if is_made_by_put(&end.fs, &at).await || has_traces_of_bucket(&end.fs, &parent).await {
-            return true;
-        }
-    }
-    false
-}
-
-async fn is_made_by_put(fs: &Fs, at: &Address) -> bool {
-    let found = Box::pin(fs.stat_with_object(at, When::Head)).await;
-    let mut xattrs = found.iter().flat_map(|it| &it.value.xattrs);
-    xattrs.any(|it| it.name == INFO && !it.value.is_empty())
-}
-
-async fn has_traces_of_bucket(fs: &Fs, at: &Address) -> bool {
-    let found = Box::pin(fs.stat(at, When::Head)).await;
-    if found.is_ok_and(|it| is_like_new_bucket(at.path(), it.mode)) {
-        return true;
-    }
-    match at.join(HIDDEN) {
-        Ok(hidden) => Box::pin(fs.stat(&hidden, When::Head)).await.is_ok(),
-        Err(_) => false,
-    }
-}
-
-/// Returns whether a gateway with the default root may have created this directory as a bucket.
-fn is_like_new_bucket(path: &[u8], mode: u32) -> bool {
-    let is_allowed = |byte: &u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'.' | b'-');
-    mode == 0o700 && (3..=63).contains(&path.len()) && path.iter().all(is_allowed)
 }
 
 /// Returns the buckets with settings at the directory of the stream, above it, and directly in it.
