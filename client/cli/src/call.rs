@@ -1,6 +1,5 @@
 //! An invocation of dfsctl: one part for each of its jobs.
 use crate::connections::Connections;
-use crate::connections::advice::advises_command;
 use crate::connections::cause::Diagnose;
 use crate::exit::{Exit, WorstExit};
 use crate::failure::{Failure, Outcome};
@@ -103,15 +102,10 @@ impl Call {
         self.tell_failure(failure);
     }
 
-    /// Prints a failure without counting it. If its advice has a command, it also says how that reaches the right cluster.
+    /// Prints a failure without counting it.
     pub fn tell_failure(&self, failure: &Failure) {
-        let mut failure = failure.clone();
-        if advises_command(&failure.advice)
-            && let Some(how) = self.connections.how_to_reach_any()
-        {
-            failure.advice = format!("{} ({how})", failure.advice);
-        }
-        self.messages.failure(&failure);
+        self.messages
+            .failure(&self.connections.with_cluster(failure.clone()));
     }
 
     /// Reports the last failure, and returns the exit code of the whole invocation.
@@ -121,11 +115,6 @@ impl Call {
             .filter_map(Result::err)
         {
             self.failed(&failure);
-        }
-        if self.messages.has_advised()
-            && let Some(how) = self.connections.how_to_reach_own()
-        {
-            self.messages.warning(&how);
         }
         let current = || self.connections.named(None).ok().flatten();
         let recorded = self.output.operations.recorded();

@@ -1,5 +1,5 @@
 //! The connections of a command: chooses the profiles of its clusters, and connects to each cluster once.
-pub(crate) mod advice;
+mod advice;
 pub mod answering;
 pub mod cause;
 pub(crate) mod credentials;
@@ -40,7 +40,7 @@ pub struct Connections {
     current: OnceLock<Option<String>>,
     /// The profile that a command sets for all addresses that name none.
     chosen: OnceLock<String>,
-    /// The profiles whose clusters have answered.
+    /// The profiles whose clusters this command has asked; `None` for a cluster without one.
     used: Mutex<BTreeSet<Option<String>>>,
 }
 
@@ -160,19 +160,19 @@ impl Connections {
 
     /// Returns the cluster of the profile, or of the one in use. Connects only once.
     pub async fn cluster_of(&self, profile: Option<&str>) -> Outcome<Cluster> {
-        let name = self.named(profile)?;
-        let cluster = self.open_once(name.clone()).await?;
+        let cluster = self.open_once(self.named(profile)?).await?;
         self.check_replaced(profile, &cluster.connector).await?;
-        locked(&self.used).insert(name);
         Ok(cluster)
     }
 
     async fn open_once(&self, key: Option<String>) -> Outcome<Cluster> {
         let mut clusters = self.open.clusters.lock().await;
         if let Some(cluster) = clusters.get(&key) {
+            locked(&self.used).insert(key);
             return Ok(cluster.clone());
         }
         let found = self.profile(key.as_deref())?;
+        locked(&self.used).insert(key.clone());
         let cluster = self.cluster_at(&found).await?;
         clusters.insert(key, cluster.clone());
         Ok(cluster)
@@ -217,9 +217,10 @@ impl Connections {
     /// Returns a connection to the sequencers of the cluster, even if nothing else in it answers.
     pub async fn connector(&self) -> Outcome<Arc<NodeConnector>> {
         let found = self.profile(self.profile_in_use())?;
+        let name = self.named(self.profile_in_use())?;
+        locked(&self.used).insert(name);
         let reached = self.reach(&found).await?;
         self.check_replaced(self.profile_in_use(), &reached).await?;
-        locked(&self.used).insert(self.named(self.profile_in_use())?);
         Ok(reached)
     }
 

@@ -1,5 +1,4 @@
 //! Messages on standard error: notes, failures with the id of the request, and what a command waits for.
-use crate::connections::advice::advises_command;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::json::API_VERSION;
@@ -31,8 +30,6 @@ pub struct Messages {
     waiting: Arc<Mutex<String>>,
     /// The command has said itself what it waits for.
     is_wait_explained: AtomicBool,
-    /// A note has advised a command that names no cluster.
-    has_advised: AtomicBool,
 }
 
 impl Messages {
@@ -47,7 +44,6 @@ impl Messages {
             id_printed: AtomicBool::new(false),
             waiting: Arc::default(),
             is_wait_explained: AtomicBool::new(false),
-            has_advised: AtomicBool::new(false),
         }
     }
 
@@ -63,23 +59,16 @@ impl Messages {
     /// Prints a message that is not part of the data.
     pub fn note(&self, text: &str) {
         if !self.is_quiet {
-            self.warning(text);
+            say(text);
         }
     }
 
     /// Does the same in spite of `-q`, because the user has to act on it.
     pub fn warning(&self, text: &str) {
-        self.has_advised
-            .fetch_or(advises_command(text), Ordering::Relaxed);
         say(text);
     }
 
-    /// Returns whether a note has advised a command that names no cluster.
-    pub(crate) fn has_advised(&self) -> bool {
-        self.has_advised.load(Ordering::Relaxed)
-    }
-
-    /// Prints a failure. [`crate::Call::failed`] also counts it for the exit code.
+    /// Prints a failure as it is. Commands use [`crate::Call::failed`] or [`crate::Call::tell_failure`].
     pub fn failure(&self, failure: &Failure) {
         if failure.silent {
             return;

@@ -201,12 +201,6 @@ impl GlobalOptions {
         self.profile().filter(|_| !self.from_variables.profile)
     }
 
-    /// Returns the sequencers if a flag has named them.
-    pub(crate) fn sequencers_flag(&self) -> Option<&[String]> {
-        let is_flag = !self.sequencers.is_empty() && !self.from_variables.sequencers;
-        is_flag.then_some(&self.sequencers)
-    }
-
     /// Sequencers replace the profile, but their variable does not replace its flag.
     pub(crate) fn profile_unless_replaced(&self) -> Option<&str> {
         match self.sequencers.is_empty() {

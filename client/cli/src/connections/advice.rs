@@ -1,50 +1,46 @@
-//! Says which flag leads an advised command to the right cluster. Without it, pasted advice would change the current one.
+//! Names the cluster to which the advice of a failure belongs. Otherwise a pasted command would change the current one.
 use super::{Connections, locked};
+use crate::failure::Failure;
 use dfs_env::given::text_variable;
-use std::collections::BTreeSet;
-
-/// Advice comes as text, also from servers, which do not know the profiles of their clients.
-pub(crate) fn advises_command(text: &str) -> bool {
-    let mut commands = text.split("dfsctl ").skip(1);
-    commands.any(|it| !it.starts_with("--profile ") && !it.starts_with("--sequencers "))
-}
 
 impl Connections {
-    /// Names the flags for all clusters of this command that a plain `dfsctl` does not reach.
-    pub(crate) fn how_to_reach_any(&self) -> Option<String> {
-        self.how_to_reach(&locked(&self.used))
-    }
-
-    /// Does the same for notes. Those of a command with two clusters name the other one themselves.
-    pub(crate) fn how_to_reach_own(&self) -> Option<String> {
-        let mut used = locked(&self.used).clone();
-        if used.len() > 1 {
-            let own = self.named(self.profile_in_use()).ok()?;
-            used.retain(|it| *it == own);
+    /// Adds the cluster to advice that has a command. That is only text, because servers write it too.
+    pub(crate) fn with_cluster(&self, mut failure: Failure) -> Failure {
+        let mut commands = failure.advice.split("dfsctl ").skip(1);
+        if commands.any(|it| !it.starts_with("--profile "))
+            && !failure.is_of_peer
+            && let Some(cluster) = self.which_cluster()
+        {
+            failure.advice = format!("{} ({cluster})", failure.advice);
         }
-        self.how_to_reach(&used)
+        failure
     }
 
-    fn how_to_reach(&self, used: &BTreeSet<Option<String>>) -> Option<String> {
-        let flags: Vec<String> = match self.options.sequencers_flag() {
-            Some(given) => vec![format!("--sequencers {}", given.join(","))],
-            None => {
-                let plain = text_variable("DFSCTL_PROFILE").or_else(|| self.named(None).ok()?);
-                let others = used
-                    .iter()
-                    .flatten()
-                    .filter(|it| Some(*it) != plain.as_ref());
-                others.map(|name| format!("--profile {name}")).collect()
+    /// Returns `None` if every `dfsctl` without options reaches the only cluster of this command.
+    fn which_cluster(&self) -> Option<String> {
+        let used = locked(&self.used).clone();
+        let flag = match Vec::from_iter(&used)[..] {
+            [] => return None,
+            [None] if self.options.sequencers.is_empty() => return None,
+            [None] => format!("--sequencers {}", self.options.sequencers.join(",")),
+            [Some(name)] if self.is_plain(name) => return None,
+            [Some(name)] => format!("--profile {name}"),
+            // A failure does not say which of them has refused.
+            _ => {
+                let names = Vec::from_iter(used.iter().flatten().map(String::as_str));
+                let names = names.join(" and ");
+                return Some(format!(
+                    "this has used the profiles {names}: first check which cluster has failed"
+                ));
             }
         };
-        let cluster = match (flags.len(), used.len()) {
-            (0, _) | (_, 0) => return None,
-            (_, 1) => "this cluster",
-            _ => "the cluster of that profile",
-        };
-        Some(format!(
-            "add {} to the commands for {cluster}",
-            flags.join(" or ")
-        ))
+        Some(format!("for this cluster, use {flag}"))
+    }
+
+    /// The variable may be set only for this command, or for the whole shell.
+    fn is_plain(&self, profile: &str) -> bool {
+        let current = self.named(None).ok().flatten();
+        current.as_deref() == Some(profile)
+            && text_variable("DFSCTL_PROFILE").is_none_or(|it| it == profile)
     }
 }

@@ -413,32 +413,35 @@ fn advice_says_how_to_reach_a_cluster_that_is_not_the_current_one() {
     ] {
         let said = system.refused(3, line.split(' '));
         let added = said
-            .split_once("(add ")
-            .and_then(|it| it.1.split_once(" to the commands"));
+            .split_once("(for this cluster, use ")
+            .and_then(|it| it.1.split_once(')'));
         assert_eq!(added.map(|it| it.0), flag, "{line}: {said}");
     }
-    let mut by_variable = system.command(["--profile", "dev", "ls", "/@2001-01-01"]);
-    let ended = Ended::of(
-        by_variable
-            .env("DFSCTL_PROFILE", "two")
-            .output()
-            .expect("it runs"),
+    for (line, flag) in [("--profile dev ls", "dev"), ("ls", "two")] {
+        let mut command = system.command(line.split(' ').chain(["/@2001-01-01"]));
+        let ended = Ended::of(
+            command
+                .env("DFSCTL_PROFILE", "two")
+                .output()
+                .expect("it runs"),
+        );
+        assert!(
+            ended.stderr.contains(&format!("use --profile {flag})")),
+            "{ended:?}"
+        );
+    }
+    let said = system.refused(3, "diff two:/ /@2001-01-01".split(' '));
+    assert!(
+        said.contains("the profiles dev and two") && !said.contains("--profile"),
+        "{said}"
     );
-    assert!(ended.stderr.contains("(add --profile dev "), "{ended:?}");
 
     // A transfer reports its failures by itself.
     system.write("f", "too large");
     system.steps("mkdir two:/q; quota set two:/q --bytes 1");
     let said = system.refused(10, "put f two:/q/f".split(' '));
-    assert!(said.contains("(add --profile two "), "{said}");
+    assert!(said.contains("use --profile two)"), "{said}");
 
-    let noted = system
-        .run("--profile two gc run --keep 1d".split(' '))
-        .stderr;
-    assert!(
-        noted.ends_with("add --profile two to the commands for this cluster\n"),
-        "{noted}"
-    );
     system.steps("mkdir /changed");
     let asked = system.refused(2, "gc run --keep 0s".split(' '));
     assert!(
