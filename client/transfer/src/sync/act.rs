@@ -565,11 +565,8 @@ impl Act {
             }
             Way::Put(Putting { put, to, .. }) | Way::Copy(Copying { put, to, .. }) => (put, to),
         };
-        match put
-            .fs
-            .remove_read_only(&to.join(path)?, all.is_some())
-            .await
-        {
+        let at = put.fs.address_below(to, path, When::Head).await?;
+        match put.fs.remove_read_only(&at, all.is_some()).await {
             Ok(removed) => self.committed(&removed),
             Err(refusal) if refusal.code() == Code::NotFound => return Ok(()), // already removed
             Err(refusal) => return Err(refusal),

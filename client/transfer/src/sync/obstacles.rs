@@ -46,6 +46,12 @@ impl Obstacles {
             let refused = |source| Obstacle::Refused(self.over_spared(source));
             return Some(source.map_or(Obstacle::Spared, refused));
         }
+        // A rename can make a path that is too long to be written.
+        if let (Side::Remote(_, root, _), Some(source), false) = (&self.target, source, is_equal)
+            && let Err(refusal) = root.join(&source.path)
+        {
+            return Some(Obstacle::Refused(refusal));
+        }
         let (source, target) = source.zip(target)?;
         if is_equal || source.unreadable.is_some() || target.unreadable.is_some() {
             return None;

@@ -90,6 +90,18 @@ fn check_copies(system: &System, deep: &str, chain: &str) {
     system.steps(&format!("rm -r /s/{chain}/e"));
     system.steps(&format!("mv /synced /s/{chain}/e"));
     system.steps("diff /d /s; sync /d /s");
+    let moved = format!("/s/{chain}/e");
+    system.steps(&format!(
+        "mv {moved} /t; mkdir /t/{chain}/more; mv /t {moved}"
+    ));
+    let tried = system.run("sync /s /d --dry-run".split(' '));
+    assert!(
+        tried.code != 0 && tried.stderr.contains("1 entry would fail"),
+        "{tried:?}"
+    );
+    // The time of the directory above it cannot be set.
+    system.run("sync /d /s --delete".split(' '));
+    system.steps("diff /d /s");
     assert_eq!(system.json("sync /empty /s --delete")["removed"], 21);
 
     // A file needs no address to be compared.
