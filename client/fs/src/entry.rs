@@ -148,7 +148,12 @@ impl Entry {
     /// Compares files by size, time and checksum. Without a known checksum, they differ.
     pub(crate) fn is_copy_of(&self, other: &Entry) -> bool {
         let summary = |it: &Entry| (it.size, it.mtime_ns, it.crc32c);
-        (self.crc32c != 0 || self.size == 0) && summary(self) == summary(other)
+        self.has_checksum() && summary(self) == summary(other)
+    }
+
+    /// Returns whether `crc32c` is known. It is 0 for a file that was cut inside an extent.
+    pub fn has_checksum(&self) -> bool {
+        self.crc32c != 0 || self.size == 0
     }
 
     pub fn is_directory(&self) -> bool {

@@ -78,7 +78,7 @@ impl Fs {
 
     async fn checksum_of(&self, at: &Address, when: When, entry: &Entry) -> Result<u32, Refusal> {
         // The checksum is also 0 if the user may not read the file. Then the read is refused.
-        if entry.crc32c != 0 || !entry.is_file() || entry.size == 0 {
+        if entry.has_checksum() || !entry.is_file() {
             return Ok(entry.crc32c);
         }
         let mut bytes = self.read(at, when, None).await?.bytes;

@@ -462,7 +462,7 @@ fn too_long(directory: &Address, name: &[u8], past: Option<&Entry>) -> Refusal {
 /// Says how a directory gets the quota that the restore could not set. `quota` is `None` if it could not be read.
 fn without_quota(refusal: Refusal, at: &Address, quota: Option<v1::QuotaChange>) -> Refusal {
     let Some(quota) = quota else {
-        let advice = "If it had one, set it with dfsctl quota set; another restore does not";
+        let advice = "If it had a quota, set it with dfsctl quota set. Repeating the restore does not set it";
         return (refusal.naming(format!("cannot read the earlier quota of {at}"))).advice(advice);
     };
     let bytes = quota.bytes_max.map(|most| format!(" --bytes {most}"));
@@ -490,13 +490,12 @@ fn is_only_more_closed(present: &Entry, past: &Entry) -> bool {
 pub(super) fn may_be_copy(present: &Entry, past: &Entry) -> bool {
     let sum = |it: &Entry| (it.kind, it.size, it.crc32c);
     let is_as_open = (present.mode ^ past.mode) & 0o777 == 0 && present.acl == past.acl;
-    // Without a checksum, only the time tells two files of one size apart.
-    let is_summed = past.crc32c != 0 || past.size == 0;
     sum(present) == sum(past)
         && match past.kind {
             Kind::Directory => is_as_open,
             Kind::Symlink => present.link_target == past.link_target,
-            _ => is_summed || present.mtime_ns == past.mtime_ns,
+            // Without a checksum, only the time tells two files of one size apart.
+            _ => past.has_checksum() || present.mtime_ns == past.mtime_ns,
         }
 }
 

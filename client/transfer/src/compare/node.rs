@@ -74,8 +74,6 @@ impl Node {
     }
 
     pub(crate) fn of_entry(path: Vec<u8>, entry: &Entry, lsn: u64) -> Node {
-        // A file that was cut inside an extent has no known checksum, and the record has 0.
-        let known = entry.crc32c != 0 || entry.size == 0;
         let attr = v1::Attr {
             mode: entry.mode,
             uid: entry.uid,
@@ -84,7 +82,7 @@ impl Node {
         };
         Node {
             size: if entry.is_file() { entry.size } else { 0 },
-            crc32c: (entry.is_file() && known).then_some(entry.crc32c),
+            crc32c: (entry.is_file() && entry.has_checksum()).then_some(entry.crc32c),
             target: entry.link_target.clone(),
             seen_lsn: lsn,
             holds: entry.is_directory() && entry.children > 0,
