@@ -90,9 +90,9 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let comparison = Comparison::new(&call.env, left, right, options);
     let found = print(call, comparison, shown).await?;
     if found.by_time > 0 && !args.checksum {
-        let files = figures::count(found.by_time, "file counts", "files count");
+        let files = figures::count(found.by_time, "file was", "files were");
         call.messages.note(&format!(
-            "note: {files} as changed only because the times differ; --checksum compares the contents"
+            "note: {files} compared only by size and time; --checksum compares the contents"
         ));
     }
     call.messages.note(&sides::sum(found));

@@ -121,18 +121,21 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     transfer(call, &from, &to, place, &args).await
 }
 
-/// Warns if a new target in the cluster has the path of a local directory, or lies in one that the cluster lacks.
-/// A copy that was meant for this machine would otherwise never leave the cluster.
+/// Warns if the target is a local directory, and the cluster lacks even its parent. A copy that was meant for this machine
+/// would otherwise never leave the cluster.
 async fn warn_if_local_is_meant(call: &Call, to: &ResolvedAddress, typed: &Path) {
-    let both = std::iter::successors(Some(to.at.clone()), Address::parent).zip(typed.ancestors());
-    let mut nearest = both.take(2).filter(|_| typed.is_absolute());
-    let Some((at, _)) = nearest.find(|(at, local)| !at.is_root() && local.is_dir()) else {
+    let Some(parent) = to
+        .at
+        .parent()
+        .filter(|_| typed.is_absolute() && typed.is_dir())
+    else {
         return;
     };
-    if matches!(to.fs.find(&at, to.when).await, Ok(None)) {
+    if matches!(to.fs.find(&parent, to.when).await, Ok(None)) {
         let local = quote::for_shell(&[b"file:", typed.as_os_str().as_encoded_bytes()].concat());
         call.messages.warning(&format!(
-            "warning: {} is an address in the cluster, so nothing is copied to this machine\n  do: for the local path, write {local}",
+            "warning: {} is an address in the cluster, so nothing is copied to this machine\n  \
+             do: if you meant the local directory, write {local}; try that with --dry-run, because local files have no history",
             to.typed
         ));
     }

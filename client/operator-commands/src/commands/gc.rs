@@ -97,7 +97,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     fields["dry_run"] = would.into();
     let text = report.text(call.output.is_wide());
     call.output.data("Garbage", lsn, fields, b"", &text)?;
-    if keep.is_some() && !would {
+    if keep == Some(0) && !would {
         report
             .further_steps()
             .for_each(|it| call.messages.note(&it));

@@ -148,7 +148,7 @@ impl Name {
         call.messages.note(&kept.unwrap_or_else(|| {
             format!(
                 "note: the profile \"{name}\" referred to another system, which is stopped or deleted\n  \
-                 do: if you meant that one, stop this one, and start the other with its --dir"
+                 do: if that one still exists and you meant it, stop this one, and start the other with its --dir"
             )
         }));
         Ok(())

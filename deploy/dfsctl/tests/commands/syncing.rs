@@ -153,11 +153,11 @@ fn a_new_target_with_the_path_of_a_local_directory_gets_a_warning() {
     system.steps("mkdir /photos");
     for (line, warns) in [
         (format!("sync /photos {local} --dry-run"), true),
-        (format!("sync /photos {local}/new --dry-run"), true),
+        (format!("sync /photos {local}/new --dry-run"), false),
         (format!("sync /photos file:{local}"), false),
-        ("sync /photos /no-local-directory/new".to_owned(), false),
+        ("sync /photos /tmp --dry-run".to_owned(), false),
         (format!("sync backup {local}"), false),
-        (format!("sync /photos {local}/new"), false),
+        (format!("sync /photos {local}"), false),
     ] {
         let ended = system.run(line.split(' '));
         let is_warned = ended.stderr.contains(&format!("write file:{local}"));
@@ -171,10 +171,7 @@ fn a_checksum_that_is_not_stored_is_not_shown_as_a_difference_in_bytes() {
     system.write("f", "bytes".repeat(20_000));
     system.steps("put f /a; put f /b; truncate -s 80000 /a; truncate -s 80000 /b");
     let ended = system.run(["diff", "/a", "/b"]);
-    assert!(
-        ended.stderr.contains("only because the times differ"),
-        "{ended:?}"
-    );
+    assert!(ended.stderr.contains("--checksum compares"), "{ended:?}");
     system.steps("diff /a /b --checksum");
     let shown = system.steps("stat /a");
     assert!(shown.contains("not stored; dfsctl checksum"), "{shown}");

@@ -96,18 +96,18 @@ impl Report {
         lines.join("\n")
     }
 
-    /// Returns the notes about space that one deletion of the history does not free.
+    /// Returns the notes about space that one deletion of the whole history does not free.
     pub(super) fn further_steps(&self) -> impl Iterator<Item = String> {
         let steps = [
             (
                 &self.space.awaits_sessions,
                 "the clients that stored it have ended their sessions",
-                "wait a minute after a command, and about an hour for a mount or a gateway; or unmount or restart that",
+                "wait: a minute for a command, about an hour for a mount or a gateway. To free it sooner, unmount, or restart the gateway",
             ),
             (
                 &self.space.awaits_floor,
                 "job/collect has emptied the removed directories, and the history of that is deleted too",
-                "if you need the space now, repeat this command every minute until this note is gone",
+                "if you need the space now, repeat this command until this note is gone; each run deletes the newer history too",
             ),
         ];
         let open = steps.into_iter().filter(|it| it.0.sum.extents > 0);

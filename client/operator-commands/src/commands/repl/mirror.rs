@@ -219,7 +219,7 @@ fn named(seen: &v1::HistoryAnswer, name: &str) -> Outcome<v1::Mirror> {
 }
 
 /// Changes the settings of the mirror `name`. Its copier changes them too, so this may take several attempts.
-/// Returns those that it has replaced.
+/// Returns the previous settings.
 async fn edit(
     call: &Call,
     own: &Cluster,
