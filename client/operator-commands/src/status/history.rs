@@ -50,6 +50,8 @@ pub(super) fn to_text(text: &mut String, status: &Status, unreadable: &str) {
     let history = history(status);
     let reads = match floor(status) {
         Some((lsn, us)) => format!("readable from lsn {lsn} ({})", calendar::format(us)),
+        // The materializers of a mirror do not report it.
+        None if history.mirror.is_some() => "readable as far back as in its source".into(),
         None => "readable from its beginning".into(),
     };
     let without = match unreadable.is_empty() {

@@ -1,4 +1,4 @@
-//! Tries to demote a source whose mirror is slow or paused, and to promote a mirror without log units.
+//! Tries to demote a source whose mirror is slow, paused or small, and to promote a mirror without log units.
 use super::{address, follows, mirror, ok, pair_with_units, put};
 use crate::system::{Ended, System, until};
 use std::process::Stdio;
@@ -53,4 +53,26 @@ pub(super) fn assert_demotion_blames_the_mirror(east: &System, west: &System) {
     let said = changed.stderr;
     assert_eq!(changed.code, 0, "{said}");
     assert!(said.contains("has removed the limit of 1 B/s"), "{said}");
+}
+
+#[test]
+fn a_mirror_with_fewer_units_is_named_before_the_roles_change() {
+    let (east, west) = (System::new(), System::up());
+    east.start("--units 3");
+    let first = put(&east, "first");
+    let create = format!("repl create mirror west --peer {} -y", address(&east));
+    until("is it a mirror", || {
+        (west.run(create.split(' ')).code == 0).then_some(())
+    });
+    follows(&west, first);
+    let demote = format!("repl demote east --peer {} --dry-run", address(&west));
+    for (system, line) in [
+        (&east, &*demote),
+        (&west, "repl promote west --force --dry-run"),
+    ] {
+        let said = system.run(line.split(' ')).stderr;
+        assert!(said.contains("until the mirror has 3 log units"), "{said}");
+    }
+    let status = String::from_utf8(west.run(["status"]).stdout).expect("text");
+    assert!(status.contains("as far back as in its source"), "{status}");
 }

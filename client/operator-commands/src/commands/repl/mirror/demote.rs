@@ -1,11 +1,11 @@
 //! `dfsctl repl demote`: ends the log of a source when its mirror has all of it, and makes the source a mirror.
 use super::{ASK_EVERY, CreateArgs, Peer, begin, check_formats, check_ordinary, history, unusable};
-use crate::status::mirror::{knows_damage, report};
+use crate::status::mirror::{knows_damage, lack_of_units, report};
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::remote::Cluster;
 use dfs_cli::{Exit, ask};
-use dfs_fs::{Address, Fs};
+use dfs_fs::{Address, Fs, Status};
 use dfs_wire::Refusal;
 use dfs_wire::v1::{self, NamedPinKind};
 use std::convert::Infallible;
@@ -36,11 +36,11 @@ pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
     // This also shows that the mirror has a whole state, before any client is refused.
     let has_lsn = peer.fs.digest(None).await.map_err(of_peer)?.lsn;
     let name = peer.mirror.as_ref().map_or("", |it| &it.name);
-    if knows_damage(&Box::pin(peer.fs.status()).await.map_err(of_peer)?) {
-        call.messages.note(&format!(
-            "the mirror has damaged or missing copies of files, and cannot fetch them from here afterwards\n  do: first run on the peer: dfsctl repl verify {name} --repair"
-        ));
-    }
+    note_weak_mirror(
+        call,
+        &Box::pin(peer.fs.status()).await.map_err(of_peer)?,
+        name,
+    );
     let pins = own.fs.pins(NamedPinKind::Unspecified).await?;
     note_other_mirrors(call, &pins.value, name, &args);
     if call.options.dry_run || !call.options.yes {
@@ -85,6 +85,21 @@ pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
         ));
     }
     Ok(())
+}
+
+/// Warns of what the mirror lacks, because this cluster will become equal to it.
+fn note_weak_mirror(call: &Call, status: &Status, name: &str) {
+    if knows_damage(status) {
+        call.messages.note(&format!(
+            "the mirror has damaged or missing copies of files, and cannot fetch them from here afterwards\n  do: first run on the peer: dfsctl repl verify {name} --repair"
+        ));
+    }
+    if let Some(lack) = report(status).and_then(lack_of_units) {
+        call.messages.note(&format!(
+            "warning: the redundancy of the peer is {lack}. Its promotion may turn shards into copies, which then need more \
+             space here too\n  do: first add log units to the peer"
+        ));
+    }
 }
 
 /// Makes the cluster a mirror as soon as the peer has its whole log. Returns the last LSN.

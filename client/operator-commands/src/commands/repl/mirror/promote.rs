@@ -190,11 +190,11 @@ async fn loaded(call: &Call, own: &Cluster) -> Outcome<v1::MirrorReport> {
             "warning: the mirror has damaged or missing copies of files\n  do: keep the disks of the source; after the promotion, dfsctl fsck names the files",
         );
     }
-    if shown::reports(&status).any(|report| report.units_wanted > 0) {
-        call.messages.note(
-            "warning: files have less redundancy than in the source; with a single log unit, the setting replication becomes 1\n  \
-             do: add log units, and then check it: dfsctl config get replication",
-        );
+    if let Some(lack) = shown::reports(&status).find_map(shown::lack_of_units) {
+        call.messages.note(&format!(
+            "warning: the redundancy of files is {lack}\n  do: add log units before the promotion. Otherwise shards may become \
+             copies, and a single unit sets the replication to 1; see deploy/docs/mirror.md"
+        ));
     }
     if let Some(warning) = Box::pin(too_few_materializers(own, &status)).await {
         call.messages.note(&warning);
