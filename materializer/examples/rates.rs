@@ -145,6 +145,7 @@ impl Client {
             op: Some(make),
             if_lsn: None,
             mode_not_chosen: false,
+            owner_is_copied: false,
             operation: None,
             stream: None,
         })));
@@ -254,6 +255,7 @@ fn create(name: String) -> Op {
         op: Some(v1::mutate::Op::Commit(commit)),
         if_lsn: None,
         mode_not_chosen: false,
+        owner_is_copied: false,
         operation: None,
         stream: None,
     }))

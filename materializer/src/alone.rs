@@ -64,6 +64,7 @@ pub(crate) fn op(op: v1::mutate::Op) -> v1::Mutate {
         op: Some(op),
         if_lsn: None,
         mode_not_chosen: false,
+        owner_is_copied: false,
         operation: None,
         stream: None,
     }

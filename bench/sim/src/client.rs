@@ -131,6 +131,7 @@ impl Client {
                 op: Some(op),
                 if_lsn: None,
                 mode_not_chosen: false,
+                owner_is_copied: false,
                 operation: None,
                 stream: None,
             }),

@@ -177,11 +177,8 @@ impl Copying<'_> {
         let (when, directories) = (self.from.when, std::mem::take(&mut made.to_settle));
         let set = stream::iter(directories).map(|Goes { at, entry, to, .. }| async move {
             let extended = to.fs.copy_extended(&at, when, &to.at).await;
-            let set = to
-                .fs
-                .set_attr(&to.at, to.fs.kept_of(AttrChange::of(&entry)))
-                .await;
-            extended.and(set)
+            let kept = to.fs.copying_owners().kept_of(AttrChange::of(&entry));
+            extended.and(to.fs.set_attr(&to.at, kept).await)
         });
         let mut set = set.buffer_unordered(self.jobs);
         while let Some(done) = set.next().await {

@@ -43,6 +43,8 @@ pub struct Fs {
     pub(crate) makes_new: bool,
     /// The modes in its requests are defaults, which nobody chose.
     pub(crate) mode_not_chosen: bool,
+    /// The owners that its caller names are those of stored entries, and no users of this machine.
+    pub(crate) copies_owners: bool,
     /// How files are stored, instead of the policies of their directories.
     pub(crate) redundancy: Option<v1::Redundancy>,
     pub(crate) codec: Option<v1::Codec>,
@@ -123,6 +125,7 @@ impl Fs {
             upload_session: None,
             makes_new: false,
             mode_not_chosen: false,
+            copies_owners: false,
             redundancy: None,
             codec: None,
             listed_bytes_max: dfs_wire::limits::RECORD_BYTES_MAX,

@@ -149,6 +149,7 @@ impl Fs {
             op: Some(op),
             if_lsn: self.if_lsn,
             mode_not_chosen: has_defaults || self.mode_not_chosen,
+            owner_is_copied: self.copies_owners && !has_defaults,
             operation: self.operation.as_ref().map(Operation::id),
             stream: self
                 .stream_step

@@ -109,6 +109,7 @@ impl Bench {
             op: Some(op),
             if_lsn: None,
             mode_not_chosen: false,
+            owner_is_copied: false,
             operation: None,
             stream: None,
         };

@@ -428,6 +428,7 @@ impl<'a> Check<'a> {
                 op,
                 if_lsn,
                 mode_not_chosen: false,
+                owner_is_copied: false,
                 operation: None,
                 stream: None,
             }),

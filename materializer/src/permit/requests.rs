@@ -56,11 +56,14 @@ pub(crate) fn foreign_session(user: &v1::User, session: u64) -> Refusal {
 }
 
 /// Clients name the user of their own machine as the owner of new entries. This puts the verified user in that place. An
-/// administrator can still name any other owner.
+/// administrator can still name any other owner, and copy every owner of a stored entry, as a stream does.
 pub(crate) fn own_by_default(user: &v1::User, request: &mut v1::Request) {
     let Some(Asked::Mutate(mutate) | Asked::Plan(mutate)) = &mut request.op else {
         return;
     };
+    if (mutate.owner_is_copied || mutate.stream.is_some()) && user.role().has_all_files() {
+        return;
+    }
     let attr = match &mut mutate.op {
         Some(Op::MakeDirectory(op)) => &mut op.attr,
         Some(Op::Commit(op)) => &mut op.attr,

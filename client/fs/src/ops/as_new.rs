@@ -13,6 +13,23 @@ impl Fs {
         }
     }
 
+    /// Returns the same client for copies of stored entries. An administrator then keeps each owner that a call names.
+    /// Otherwise the local user stands for the user who has signed in.
+    pub fn copying_owners(&self) -> Fs {
+        Fs {
+            copies_owners: true,
+            ..self.clone()
+        }
+    }
+
+    /// Returns the same client for a request that names the local user as the owner.
+    pub(super) fn for_default_owner(&self) -> Fs {
+        Fs {
+            copies_owners: false,
+            ..self.clone()
+        }
+    }
+
     /// Returns the same client, which tells the cluster whether somebody chose the mode of new entries.
     pub(super) fn for_mode(&self, chosen: Option<u32>) -> Fs {
         Fs {

@@ -66,7 +66,7 @@ impl Fs {
         match self.shared.dialog.grants.role() {
             None => true,
             Some(UserRole::Administer | UserRole::Machine) => {
-                (uid, gid) != (self.config().uid, self.config().gid)
+                self.copies_owners || (uid, gid) != (self.config().uid, self.config().gid)
             }
             Some(_) => false,
         }

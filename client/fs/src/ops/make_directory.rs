@@ -24,7 +24,7 @@ impl Fs {
             gid: self.config().gid,
             mtime_ns: self.now_ns(),
         };
-        let fs = self.for_mode(mode);
+        let fs = self.for_mode(mode).for_default_owner();
         fs.make_directory(at, attr, parents).await
     }
 

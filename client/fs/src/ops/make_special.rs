@@ -37,6 +37,6 @@ impl Fs {
             mtime_ns: if keep { like.mtime_ns } else { self.now_ns() },
         };
         let special = like.special.unwrap_or_default();
-        self.make_special(to, special, attr).await
+        self.copying_owners().make_special(to, special, attr).await
     }
 }

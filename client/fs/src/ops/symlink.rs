@@ -23,7 +23,8 @@ impl Fs {
             gid: self.config().gid,
             mtime_ns: self.now_ns(),
         };
-        self.make_symlink(at, target.as_ref(), attr, replace).await
+        let fs = self.for_default_owner();
+        fs.make_symlink(at, target.as_ref(), attr, replace).await
     }
 
     /// Like [`symlink`](Fs::symlink), with the target, owner and time of `like`.
@@ -39,8 +40,8 @@ impl Fs {
             gid: like.gid,
             mtime_ns: like.mtime_ns,
         };
-        self.make_symlink(to, &like.link_target, attr, replace)
-            .await
+        let fs = self.copying_owners();
+        fs.make_symlink(to, &like.link_target, attr, replace).await
     }
 
     /// Like [`symlink`](Fs::symlink), with these attributes.

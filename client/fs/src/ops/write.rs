@@ -94,7 +94,8 @@ impl Fs {
         if span.is_kept() {
             span.set("path", at);
         }
-        let fs = self.for_mode(options.mode).for_upload();
+        let mut fs = self.for_mode(options.mode).for_upload();
+        fs.copies_owners &= options.uid.is_some();
         span.covers(Box::pin(fs.write_file(at, source, options, purpose)))
             .await
     }

@@ -76,6 +76,7 @@ impl Fs {
             operation: None,
             stream_step: None,
             makes_new: false,
+            copies_owners: false,
             consistency: Consistency::Linearizable,
             ..self.for_mode(Some(PRIVATE))
         }

@@ -104,7 +104,7 @@ impl Act {
                 fs,
                 from,
                 when,
-                put: new_put(&to_fs, &transfer, &progress),
+                put: new_put(&to_fs.copying_owners(), &transfer, &progress),
                 to,
             }),
             (Side::Local(path), Side::Local(_)) => {

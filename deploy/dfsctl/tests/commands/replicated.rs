@@ -1,5 +1,6 @@
 //! Tests replication streams between two systems.
 mod ended;
+mod owners;
 mod ring;
 
 use crate::backups::damage;

@@ -48,6 +48,7 @@ fn refusals_are_reads_and_come_back_on_an_idle_log() {
             op: Some(mkdir("d")),
             if_lsn: None,
             mode_not_chosen: false,
+            owner_is_copied: false,
             operation: None,
             stream: None,
         })));
@@ -71,6 +72,7 @@ fn what_is_only_planned_is_answered_and_never_appended() {
                 op: Some(op),
                 if_lsn: None,
                 mode_not_chosen: false,
+                owner_is_copied: false,
                 operation: None,
                 stream: None,
             };
@@ -116,6 +118,7 @@ fn a_plan_without_room_is_refused_whatever_is_in_flight() {
             op: Some(mkdir("b")),
             if_lsn: None,
             mode_not_chosen: false,
+            owner_is_copied: false,
             operation: None,
             stream: None,
         }));

@@ -321,6 +321,7 @@ mod tests {
                     op,
                     if_lsn,
                     mode_not_chosen: false,
+                    owner_is_copied: false,
                     operation: None,
                     stream: None,
                 },

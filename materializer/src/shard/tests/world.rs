@@ -387,6 +387,7 @@ impl World {
             op: Some(op),
             if_lsn: None,
             mode_not_chosen: false,
+            owner_is_copied: false,
             operation: None,
             stream: None,
         };
