@@ -169,6 +169,13 @@ fn drained(seen: &Seen, unit: &v1::UnitRef) -> String {
             "the log is moved away from unit {id}: dfsctl node drain unit/{id} shows the progress"
         );
     }
+    // The sequencer also reports 0 while the primary cannot count them.
+    if unit.extents_to_copy == 0 {
+        return format!(
+            "unit {id} is being drained: its files are not counted yet, or its part of the log is still being copied; dfsctl node \
+             drain unit/{id} shows the progress"
+        );
+    }
     let extents = figures::count(unit.extents_to_copy, "extent", "extents");
     let bytes = figures::bytes(unit.bytes_to_copy);
     format!(

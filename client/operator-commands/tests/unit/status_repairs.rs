@@ -76,6 +76,9 @@ fn copies_for_other_units_are_told_as_repairs() {
     assert!(text.contains(left), "{text}");
     let joining = "unit 8 copies files to replace another unit: 2 extents (2.0 MiB) to go";
     assert!(text.contains(joining), "{text}");
+    seen.status.units[0].0.extents_to_copy = 0;
+    let text = to_text(&seen, false);
+    assert!(text.contains("its files are not counted yet"), "{text}");
     seen.status.units[0].0.drained = true;
     let text = to_text(&seen, false);
     let ended = "unit 7 is drained: it can be removed, and its machine switched off";

@@ -249,7 +249,7 @@ fn jobs(cluster: &Seen) -> Option<Vec<Job>> {
         if unit.state() == UnitState::Draining && !unit.drained {
             let name = Name::numbered(Kind::DrainUnit, unit.unit_id);
             let progress = v1::Job {
-                waits_for: "other units to take over its part of the log".into(),
+                waits_for: "other units to take over its part of the log, or the primary to count its files".into(),
                 ..v1::Job::default()
             };
             add(name, progress);
