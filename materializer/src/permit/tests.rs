@@ -236,6 +236,33 @@ fn a_mode_and_an_owner_that_nobody_chose_replace_nothing() {
 }
 
 #[test]
+fn only_an_administrator_copies_an_owner() {
+    let mut rig = Rig::new();
+    for (name, uid) in [("alice", 1001), ("root", 77)] {
+        rig.alone.caller = user(&rig.gate, name);
+        let mutate = v1::Mutate {
+            owner_is_copied: true,
+            ..op(change(&format!("put /a/by-{name} 640")))
+        };
+        let mut request = v1::Request {
+            uid: 77,
+            gid: 77,
+            op: Some(v1::request::Op::Mutate(mutate.into())),
+            ..v1::Request::default()
+        };
+        super::own_by_default(&rig.alone.caller.verified().unwrap().user, &mut request);
+        let Some(v1::request::Op::Mutate(mutate)) = request.op else {
+            panic!("it is a change")
+        };
+        let planned = rig.alone.plan(&mutate, None, None).unwrap();
+        rig.alone.fly(planned);
+        rig.alone.land_all();
+        let stored = rig.alone.stat(&format!("/a/by-{name}")).unwrap();
+        assert_eq!(stored.attr.unwrap().uid, uid, "{name}");
+    }
+}
+
+#[test]
 fn a_plan_sees_a_chmod_that_is_in_flight() {
     let mut rig = Rig::new();
     rig.alone.caller = user(&rig.gate, "alice");

@@ -172,7 +172,8 @@ impl Fs {
             mode: v1::CommitMode::Replace as i32,
             if_lsn: Some(entry.value.lsn),
         };
-        match self.mutate(at, mutate::Op::Commit(commit)).await {
+        let fs = self.copying_owners();
+        match fs.mutate(at, mutate::Op::Commit(commit)).await {
             Err(refusal) if refusal.code() == Code::Conflict => Ok(self.clone()),
             moved => {
                 let lsn = moved?.lsn;

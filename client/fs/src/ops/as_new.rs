@@ -13,8 +13,8 @@ impl Fs {
         }
     }
 
-    /// Returns the same client for copies of stored entries. An administrator then keeps each owner that a call names.
-    /// Otherwise the local user stands for the user who has signed in.
+    /// Returns the same client for copies of stored entries, whose owners an administrator keeps as they are given.
+    /// Without this, the cluster replaces the local uid and gid by the user who has signed in.
     pub fn copying_owners(&self) -> Fs {
         Fs {
             copies_owners: true,

@@ -5,7 +5,7 @@ use rustix::process::{getgid, getuid};
 
 const NAMES: [&str; 5] = ["", "/small", "/large", "/link", "/inner"];
 
-/// Makes `/demo/tree` with all kinds of entries.
+/// Makes `/demo/tree` with the entries of `NAMES`.
 fn make_tree(system: &System, owner: (u32, u32)) {
     system.write("tree/small", "small");
     system.write("tree/large", "large".repeat(10_000));
@@ -45,6 +45,13 @@ fn a_stream_keeps_the_owner_root() {
     system.steps("put tree/small /demo/last");
     arrives(&other, "/demo/last", "small");
     assert_owners(&other, "/demo/tree", (0, 0));
+
+    let local = (getuid().as_raw(), getgid().as_raw());
+    system.steps(&format!(
+        "chown -R {}:{} /demo/tree; sync /demo/tree secured:/synced",
+        local.0, local.1
+    ));
+    assert_owners(&other, "/synced", local);
 }
 
 #[test]
@@ -57,7 +64,11 @@ fn an_administrator_copies_the_owner_that_is_the_local_user() {
     system.steps("cp -p /demo/tree /copied; sync /demo/tree /new/synced; sync tree /uploaded");
     assert_owners(&system, "/copied", local);
     assert_owners(&system, "/new/synced", local);
-    // What is no copy of a stored entry still belongs to the user who has signed in.
+    // Both move the bytes of a small file out of its entry.
+    system.steps("append tree/large /copied/small; truncate -s 100000 /new/synced/small");
+    assert_owners(&system, "/copied", local);
+    assert_owners(&system, "/new/synced", local);
+    // Other new entries still belong to the user who has signed in.
     let own = system.json("stat /demo")["uid"].clone();
     for path in ["/new", "/uploaded/small"] {
         assert_eq!(system.json(&format!("stat {path}"))["uid"], own, "{path}");
