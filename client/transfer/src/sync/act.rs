@@ -75,6 +75,11 @@ fn new_put(fs: &Fs, options: &TransferOptions, progress: &Arc<Progress>) -> Arc<
     ))
 }
 
+/// Returns the address of an entry of the target. A rename may have made its path longer than that of any new entry.
+async fn existing(put: &Put, target: &Address, path: &[u8]) -> Result<Address, Refusal> {
+    put.fs.address_below(target, path, When::Head).await
+}
+
 impl Act {
     pub(super) fn new(
         env: &Env,
@@ -407,7 +412,12 @@ impl Act {
         let kept = async {
             Ok(match &self.way {
                 Way::Put(Putting { from, put, to }) => {
-                    extended::put(put, &local::below(from, path), &to.join(path)?).await
+                    extended::put(
+                        put,
+                        &local::below(from, path),
+                        &existing(put, to, path).await?,
+                    )
+                    .await
                 }
                 Way::Get(Getting { from, get, to }) => {
                     let from = get.fs.address_below(from, path, get.when).await?;
@@ -421,7 +431,12 @@ impl Act {
                     to,
                 }) => {
                     let (at, when) = (&fs.address_below(from, path, *when).await?, *when);
-                    extended::copy(Original { fs, at, when }, put, &to.join(path)?).await
+                    extended::copy(
+                        Original { fs, at, when },
+                        put,
+                        &existing(put, to, path).await?,
+                    )
+                    .await
                 }
             })
         };
@@ -440,7 +455,7 @@ impl Act {
             }
             Way::Put(Putting { put, to, .. }) | Way::Copy(Copying { put, to, .. }) => {
                 let set = async {
-                    let at = to.join(path)?;
+                    let at = existing(put, to, path).await?;
                     let alone = Alone::at(&put.fs, &at, node.kind == Kind::File).await?;
                     let set = put
                         .fs
@@ -565,8 +580,11 @@ impl Act {
             }
             Way::Put(Putting { put, to, .. }) | Way::Copy(Copying { put, to, .. }) => (put, to),
         };
-        let at = put.fs.address_below(to, path, When::Head).await?;
-        match put.fs.remove_read_only(&at, all.is_some()).await {
+        let removing = async {
+            let at = existing(put, to, path).await?;
+            put.fs.remove_read_only(&at, all.is_some()).await
+        };
+        match removing.await {
             Ok(removed) => self.committed(&removed),
             Err(refusal) if refusal.code() == Code::NotFound => return Ok(()), // already removed
             Err(refusal) => return Err(refusal),

@@ -99,9 +99,7 @@ fn check_copies(system: &System, deep: &str, chain: &str) {
         tried.code != 0 && tried.stderr.contains("1 entry would fail"),
         "{tried:?}"
     );
-    // The time of the directory above it cannot be set.
-    system.run("sync /d /s --delete".split(' '));
-    system.steps("diff /d /s");
+    system.steps("sync /d /s --delete; diff /d /s --attributes");
     assert_eq!(system.json("sync /empty /s --delete")["removed"], 21);
 
     // A file needs no address to be compared.
