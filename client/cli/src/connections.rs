@@ -21,6 +21,7 @@ use profile::{Profile, Profiles, SEQUENCER_DEFAULT};
 use remote::Cluster;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -42,6 +43,7 @@ pub struct Connections {
     chosen: OnceLock<String>,
     /// The profiles whose clusters this command has asked; `None` for a cluster without one.
     used: Mutex<BTreeSet<Option<String>>>,
+    has_peer: AtomicBool,
 }
 
 #[derive(Default)]
@@ -66,6 +68,7 @@ impl Connections {
             current: OnceLock::new(),
             chosen: OnceLock::new(),
             used: Mutex::default(),
+            has_peer: AtomicBool::new(false),
         }
     }
 

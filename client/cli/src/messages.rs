@@ -68,7 +68,7 @@ impl Messages {
         say(text);
     }
 
-    /// Prints a failure as it is. Commands use [`crate::Call::failed`] or [`crate::Call::tell_failure`].
+    /// Prints a failure. [`crate::Call::failed`] also names its cluster, and counts it for the exit code.
     pub fn failure(&self, failure: &Failure) {
         if failure.silent {
             return;

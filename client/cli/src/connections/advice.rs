@@ -2,13 +2,20 @@
 use super::{Connections, locked};
 use crate::failure::Failure;
 use dfs_env::given::text_variable;
+use std::sync::atomic::Ordering;
 
 impl Connections {
-    /// Adds the cluster to advice that has a command. That is only text, because servers write it too.
+    /// Adds no cluster to the advice of this command, because it may be meant for the peer.
+    pub fn expect_peer(&self) {
+        self.has_peer.store(true, Ordering::Relaxed);
+    }
+
+    /// Adds the cluster to advice that has a command. Advice is plain text, because servers also write it.
     pub(crate) fn with_cluster(&self, mut failure: Failure) -> Failure {
         let mut commands = failure.advice.split("dfsctl ").skip(1);
         if commands.any(|it| !it.starts_with("--profile "))
             && !failure.is_of_peer
+            && !self.has_peer.load(Ordering::Relaxed)
             && let Some(cluster) = self.which_cluster()
         {
             failure.advice = format!("{} ({cluster})", failure.advice);
@@ -30,7 +37,7 @@ impl Connections {
                 let names = Vec::from_iter(used.iter().flatten().map(String::as_str));
                 let names = names.join(" and ");
                 return Some(format!(
-                    "this has used the profiles {names}: first check which cluster has failed"
+                    "this command used the profiles {names}; first check which cluster has failed"
                 ));
             }
         };

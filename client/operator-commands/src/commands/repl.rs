@@ -128,6 +128,7 @@ struct Replication {
 }
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
+    call.connections.expect_peer();
     let for_streams = match &args {
         Args::Pause { name } => Some(("pause", name)),
         Args::Resume(args) => Some(("resume", &args.name)),

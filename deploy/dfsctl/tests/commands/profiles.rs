@@ -436,6 +436,12 @@ fn advice_says_how_to_reach_a_cluster_that_is_not_the_current_one() {
         "{said}"
     );
 
+    let said = system.refused(11, "--profile two repl promote west".split(' '));
+    assert!(
+        said.contains("dfsctl ") && !said.contains("for this cluster"),
+        "{said}"
+    );
+
     // A transfer reports its failures by itself.
     system.write("f", "too large");
     system.steps("mkdir two:/q; quota set two:/q --bytes 1");
