@@ -263,7 +263,7 @@ async fn divided_quota(fs: &Fs, path: &[u8]) -> Option<String> {
 }
 
 async fn divided_bucket(fs: &Fs, path: &[u8]) -> Option<String> {
-    let note = "the split seems to divide a bucket, so all changes of its objects go through the primary of the cluster; \
+    let note = "the split may divide a bucket; then all changes of its objects go through the primary of the cluster; \
                 see deploy/docs/shards.md";
     let at = Address::new(path).ok()?;
     Box::pin(is_in_bucket(fs, &at))

@@ -192,8 +192,8 @@ async fn loaded(call: &Call, own: &Cluster) -> Outcome<v1::MirrorReport> {
     }
     if let Some(lack) = shown::reports(&status).find_map(shown::lack_of_units) {
         call.messages.note(&format!(
-            "warning: the redundancy of files is {lack}\n  do: add log units before the promotion. Otherwise shards may become \
-             copies, and a single unit sets the replication to 1; see deploy/docs/mirror.md"
+            "warning: the redundancy of files is {lack}\n  do: add log units, best before the promotion. Otherwise shards may become \
+             copies, and a single unit sets the replication to 1; check it: dfsctl config get replication"
         ));
     }
     if let Some(warning) = Box::pin(too_few_materializers(own, &status)).await {
