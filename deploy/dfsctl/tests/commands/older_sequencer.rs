@@ -143,6 +143,11 @@ fn a_single_process_names_the_command_that_replaces_its_sequencer() {
     system.steps("mkdir /first; dev down");
     copy_directory(&own, &system.path("older"));
     system.steps("dev up --port 0; mkdir /second; mkdir /third; dev down");
+    // With this file, the process notices the older copy earlier, as in the test above. A short run has not written it.
+    let run = system.path("dev/RUN");
+    if run.exists() {
+        std::fs::remove_file(run).expect("removed");
+    }
     for left in [Some(system.path("older")), None] {
         std::fs::remove_dir_all(&own).expect("removed");
         if let Some(older) = left {
