@@ -78,7 +78,7 @@ pub(super) async fn clear(put: &Put, directory: &Address, left: &[Entry]) -> Res
     let before_us = idle_before_us(put).await?;
     let mut cleared = 0;
     for entry in left.iter().filter(|entry| entry.log_time_us <= before_us) {
-        cleared += u64::from(remove(put, &directory.join(&entry.name)?, entry.lsn).await?);
+        cleared += u64::from(remove(put, &directory.join_entry(entry)?, entry.lsn).await?);
     }
     Ok(cleared)
 }

@@ -68,7 +68,7 @@ async fn open_tree(
             for below in page.entries {
                 after = below.name.to_vec();
                 if below.kind == Kind::Directory {
-                    todo.push((at.join(&below.name)?, below));
+                    todo.push((at.join_entry(&below)?, below));
                 }
             }
         }

@@ -524,8 +524,9 @@ impl Act {
                 Ok(self.env.blocking(cleared).await)
             }
             Way::Put(Putting { put, to, .. }) | Way::Copy(Copying { put, to, .. }) => {
-                let cleared =
-                    async { unfinished::remove(put, &to.join(path)?, left.version).await };
+                let cleared = async {
+                    unfinished::remove(put, &existing(put, to, path).await?, left.version).await
+                };
                 cleared.await
             }
         };

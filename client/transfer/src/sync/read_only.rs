@@ -27,7 +27,7 @@ impl ReadOnly {
         let above = &path[..path.iter().rposition(|b| *b == b'/').unwrap_or(0)];
         let former = self.0.lock().entry(above.to_vec()).or_default().clone();
         let opening = Box::pin(async {
-            let at = target.join(above).ok()?;
+            let at = fs.address_below(target, above, When::Head).await.ok()?;
             let entry = fs.stat(&at, When::Head).await.ok()?.value;
             fs.open_to_owner(&at, &entry).await.then_some(entry.mode)
         });
@@ -41,12 +41,15 @@ impl ReadOnly {
             opened.remove(path);
         }
         for (path, former) in opened.into_iter().rev() {
-            let (Some(mode), Ok(at)) = (former.get().copied().flatten(), target.join(path)) else {
+            let Some(mode) = former.get().copied().flatten() else {
                 continue;
             };
+            let setting = Box::pin(async {
+                let at = fs.address_below(target, &path, When::Head).await?;
+                fs.set_attr(&at, AttrChange::mode(mode)).await
+            });
             // If the cluster does not answer, each further request would wait as long. The next sync sets the modes.
-            let set = Box::pin(fs.set_attr(&at, AttrChange::mode(mode))).await;
-            if set.is_err_and(|it| stops(&it)) {
+            if setting.await.is_err_and(|it| stops(&it)) {
                 return;
             }
         }

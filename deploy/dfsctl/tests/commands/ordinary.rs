@@ -84,6 +84,25 @@ fn read_only_trees_are_put_got_and_synced() {
     alice.ok("diff --attributes /home/put /home/copy");
 }
 
+#[test]
+fn read_only_directories_with_long_paths_are_synced_and_removed() {
+    let alice = Alice::new();
+    let chain = vec!["n".repeat(250); 9].join("/");
+    for (top, names) in [("from", &["f"][..]), ("to", &["f", "more"][..])] {
+        alice.ok(&format!("mkdir -p /home/{top}/{chain} /home/e/{chain}"));
+        for name in names {
+            alice.ok(&format!("mkdir /home/e/{chain}/{name}"));
+        }
+        alice.ok(&format!("chmod 555 /home/e/{chain}"));
+        alice.ok(&format!("mv /home/e /home/{top}/{chain}/e"));
+    }
+    alice.ok("sync --delete /home/from /home/to");
+    alice.ok("diff --attributes /home/from /home/to");
+    alice.ok("mkdir /home/empty");
+    alice.ok("sync --delete /home/empty /home/to");
+    assert_eq!(alice.ok("ls /home/to -o name"), "");
+}
+
 /// FOLD-M3: one check reads 4,096 entries, and the subdirectory makes it read these.
 #[test]
 fn a_large_tree_is_removed_in_parts() {
