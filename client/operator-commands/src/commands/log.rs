@@ -10,7 +10,7 @@ use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::figures;
 use dfs_cli::output::{Column, Item};
 use dfs_log::{Batch, Event, Follow, FrameAt, SharedLog};
-use dfs_wire::{Code, Refusal, v1};
+use dfs_wire::{Refusal, v1};
 use prost::Message;
 use serde_json::json;
 use std::ops::{ControlFlow, Range};
@@ -154,13 +154,13 @@ pub(super) async fn read(
     let log = call.connections.cluster().await?.log();
     let followed = log.follow(lsns.start, Follow::default()).await;
     let mut follower = match followed {
-        Err(refusal) => return Err(begin_told(&*log, refusal).await.into()),
+        Err(refusal) => return Err(unreadable(&*log, refusal).await),
         Ok(follower) => follower,
     };
     let (mut left, mut marking) = (limit, Marking::default());
     loop {
         let batch = match next(call, &mut follower, lsns.end).await? {
-            Err(refusal) => return Err(begin_told(&*log, refusal).await.into()),
+            Err(refusal) => return Err(unreadable(&*log, refusal).await),
             Ok(batch) => batch,
         };
         let decoded = of_interest(batch, lsns.clone(), left);
@@ -246,23 +246,27 @@ async fn next(
     Ok(batch)
 }
 
-/// If the records were trimmed, adds the time of the first remaining record to the refusal.
-async fn begin_told(log: &dyn SharedLog, refusal: Refusal) -> Refusal {
+/// Names the first remaining record if the wanted ones were trimmed. The history of files can begin earlier or later.
+async fn unreadable(log: &dyn SharedLog, refusal: Refusal) -> Failure {
     let begin = refusal.get().lsn;
-    if refusal.code() != Code::Trimmed || begin == 0 {
-        return refusal;
+    let mut failure = Failure::from(refusal);
+    if failure.exit == Exit::Trimmed
+        && begin > 0
+        && let Some(time_us) = time_of(log, begin).await
+    {
+        let time = calendar::format(time_us);
+        failure.why = format!("the oldest record that can be read is lsn {begin}, of {time}");
     }
-    let Ok(mut follower) = log.follow(begin, Follow::default()).await else {
-        return refusal;
-    };
-    let Ok(batch) = follower.next().await else {
-        return refusal;
-    };
-    let first = batch.events.into_iter().find_map(|event| match event {
+    failure
+}
+
+async fn time_of(log: &dyn SharedLog, lsn: u64) -> Option<u64> {
+    let mut follower = log.follow(lsn, Follow::default()).await.ok()?;
+    let events = follower.next().await.ok()?.events;
+    events.into_iter().find_map(|event| match event {
         Event::Frame(frame) => Some(frame.log_time_us),
         Event::Through { .. } => None,
-    });
-    refusal.at_moment(begin, first.unwrap_or_default())
+    })
 }
 
 fn records(at: &FrameAt) -> Outcome<Vec<Placed>> {

@@ -187,8 +187,13 @@ fn what_is_trimmed_names_the_oldest_there_is() {
     let at = format!("/@{first}");
     let output = |words: &[&str]| {
         let output = system.refused(12, words);
+        let kind = if words[0] == "log" {
+            "record"
+        } else {
+            "moment"
+        };
         let (_, behind) = output
-            .split_once("the oldest moment that can be read is lsn ")
+            .split_once(&format!("the oldest {kind} that can be read is lsn "))
             .expect(&output);
         let (oldest, time) = behind.split_once(", of 20").expect(&output);
         assert!(time.contains('T') && time.contains('Z'), "{output}");
