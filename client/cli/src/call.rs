@@ -116,6 +116,11 @@ impl Call {
         {
             self.failed(&failure);
         }
+        if self.messages.has_advised()
+            && let Some(note) = self.connections.note_of_cluster()
+        {
+            self.messages.warning(&note);
+        }
         let current = || self.connections.named(None).ok().flatten();
         let recorded = self.output.operations.recorded();
         if let Some(line) = self.undoing.take_advice(&self.options, &recorded, current) {

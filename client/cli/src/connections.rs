@@ -1,5 +1,5 @@
 //! The connections of a command: chooses the profiles of its clusters, and connects to each cluster once.
-mod advice;
+pub(crate) mod advice;
 pub mod answering;
 pub mod cause;
 pub(crate) mod credentials;

@@ -1,9 +1,11 @@
 //! Messages on standard error: notes, failures with the id of the request, and what a command waits for.
+use crate::connections::advice::has_plain_command;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::json::API_VERSION;
 use crate::options::GlobalOptions;
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -30,6 +32,10 @@ pub struct Messages {
     waiting: Arc<Mutex<String>>,
     /// The command has said itself what it waits for.
     is_wait_explained: AtomicBool,
+    /// Besides failures, a command was advised that names no cluster.
+    has_advised: AtomicBool,
+    /// The branches of all addresses so far; `None` for the main tree.
+    branches: Mutex<BTreeSet<Option<String>>>,
 }
 
 impl Messages {
@@ -44,6 +50,8 @@ impl Messages {
             id_printed: AtomicBool::new(false),
             waiting: Arc::default(),
             is_wait_explained: AtomicBool::new(false),
+            has_advised: AtomicBool::new(false),
+            branches: Mutex::default(),
         }
     }
 
@@ -59,13 +67,24 @@ impl Messages {
     /// Prints a message that is not part of the data.
     pub fn note(&self, text: &str) {
         if !self.is_quiet {
-            say(text);
+            self.warning(text);
         }
     }
 
     /// Does the same in spite of `-q`, because the user has to act on it.
     pub fn warning(&self, text: &str) {
+        self.has_advised
+            .fetch_or(has_plain_command(text), Ordering::Relaxed);
         say(text);
+    }
+
+    /// Notes that the standard output has advice. The command then ends with the flag for its cluster, as after a note.
+    pub fn advised_in_output(&self) {
+        self.has_advised.fetch_or(!self.is_quiet, Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_advised(&self) -> bool {
+        self.has_advised.load(Ordering::Relaxed)
     }
 
     /// Prints a failure. [`crate::Call::failed`] also names its cluster, and counts it for the exit code.
@@ -81,6 +100,11 @@ impl Messages {
                 "{}; if the @ is part of the name, write {name}",
                 failure.advice
             );
+        }
+        // The cluster names only paths. A failure without an LSN may be about a local file.
+        if let (1.., [Some(branch)]) = (failure.lsn, &Vec::from_iter(&*locked(&self.branches))[..])
+        {
+            failure.what = format!("{} (in the branch {branch})", failure.what);
         }
         let heading = locked(&self.heading).take();
         if let Some(heading) = heading.filter(|_| !self.is_json) {
@@ -131,6 +155,11 @@ impl Messages {
     /// Sets the verb after `cannot` in failures.
     pub fn set_verb(&self, verb: &'static str) {
         *locked(&self.verb) = verb;
+    }
+
+    /// Notes the branch of an address. Failures name it if all addresses are in the same one.
+    pub(crate) fn add_branch(&self, name: Option<&str>) {
+        locked(&self.branches).insert(name.map(str::to_owned));
     }
 
     /// Sets the address that failures propose if nothing was found. `None`: the last address has no moment.

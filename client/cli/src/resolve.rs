@@ -40,6 +40,7 @@ impl Call {
             let tree = Box::pin(tree_of(&fs, &typed, name)).await?;
             at = dfs_fs::Address::in_tree(tree, &typed.path)?;
         }
+        self.messages.add_branch(branch);
         let when = moment.when(&fs).await?;
         let fs = fs.with_if_lsn(self.options.if_lsn);
         let fs = self.output.operations.join(&fs, profile.as_deref());

@@ -3,6 +3,7 @@
 //! The command for that is `dfsctl undo` with the id of the operation. Records below data format 12 have no id. There it
 //! is a `sync` with the state right before.
 use crate::address::Address;
+use crate::connections::advice;
 use crate::moment::Moment;
 use crate::operations::Recorded;
 use crate::options::GlobalOptions;
@@ -155,15 +156,9 @@ impl Undoing {
 
 /// Returns the beginning of a command that reaches the same cluster.
 fn dfsctl(options: &GlobalOptions, profile: Option<&str>) -> String {
-    let mut dfsctl = String::from("dfsctl");
-    if let Some(profile) = profile {
-        dfsctl.push_str(&format!(" --profile {profile}"));
-    }
-    if !options.sequencers.is_empty() {
-        let sequencers = options.sequencers.join(",");
-        dfsctl.push_str(&format!(" --sequencers {sequencers}"));
-    }
-    dfsctl
+    [vec!["dfsctl".to_owned()], advice::flags(options, profile)]
+        .concat()
+        .join(" ")
 }
 
 /// Returns the step that restores the entry `there`.

@@ -1,47 +1,71 @@
-//! Names the cluster to which the advice of a failure belongs. Otherwise a pasted command would change the current one.
+//! Names the cluster to which advice belongs. Otherwise a pasted command would change the current one.
 use super::{Connections, locked};
 use crate::failure::Failure;
+use crate::options::GlobalOptions;
 use dfs_env::given::text_variable;
 use std::sync::atomic::Ordering;
 
+/// The clusters that a command has asked, unless a plain `dfsctl` reaches them.
+enum Asked {
+    /// The flags that reach it.
+    One(String),
+    /// The names of their profiles.
+    Several(String),
+}
+
 impl Connections {
-    /// Adds no cluster to the advice of this command, because it may be meant for the peer.
+    /// Notes that some advice of this command may be meant for another cluster than the one that it asks.
     pub fn expect_peer(&self) {
         self.has_peer.store(true, Ordering::Relaxed);
     }
 
-    /// Adds the cluster to advice that has a command. Advice is plain text, because servers also write it.
+    /// Adds the cluster to the advice of a failure.
     pub(crate) fn with_cluster(&self, mut failure: Failure) -> Failure {
-        let mut commands = failure.advice.split("dfsctl ").skip(1);
-        if commands.any(|it| !it.starts_with("--profile "))
-            && !failure.is_of_peer
-            && !self.has_peer.load(Ordering::Relaxed)
-            && let Some(cluster) = self.which_cluster()
-        {
-            failure.advice = format!("{} ({cluster})", failure.advice);
-        }
+        let Some(asked) = has_plain_command(&failure.advice)
+            .then(|| self.asked())
+            .flatten()
+        else {
+            return failure;
+        };
+        let cluster = match asked {
+            Asked::One(flags) if self.has_peer.load(Ordering::Relaxed) => with_peer(&flags),
+            Asked::One(flags) => format!("for this cluster, use {flags}"),
+            Asked::Several(names) => {
+                format!(
+                    "this command used the profiles {names}; first check which cluster has failed"
+                )
+            }
+        };
+        failure.advice = format!("{} ({cluster})", failure.advice);
         failure
     }
 
-    /// Returns `None` if every `dfsctl` without options reaches the only cluster of this command.
-    fn which_cluster(&self) -> Option<String> {
+    /// Returns the note that follows all other advice.
+    pub(crate) fn note_of_cluster(&self) -> Option<String> {
+        Some(match self.asked()? {
+            Asked::One(flags) if self.has_peer.load(Ordering::Relaxed) => with_peer(&flags),
+            Asked::One(flags) => format!("add {flags} to the commands for this cluster"),
+            Asked::Several(names) => {
+                format!(
+                    "this command used the profiles {names}; check which cluster its advice is for"
+                )
+            }
+        })
+    }
+
+    fn asked(&self) -> Option<Asked> {
         let used = locked(&self.used).clone();
-        let flag = match Vec::from_iter(&used)[..] {
+        let profile = match Vec::from_iter(&used)[..] {
             [] => return None,
-            [None] if self.options.sequencers.is_empty() => return None,
-            [None] => format!("--sequencers {}", self.options.sequencers.join(",")),
             [Some(name)] if self.is_plain(name) => return None,
-            [Some(name)] => format!("--profile {name}"),
-            // A failure does not say which of them has refused.
+            [profile] => profile.as_deref(),
             _ => {
                 let names = Vec::from_iter(used.iter().flatten().map(String::as_str));
-                let names = names.join(" and ");
-                return Some(format!(
-                    "this command used the profiles {names}; first check which cluster has failed"
-                ));
+                return Some(Asked::Several(names.join(" and ")));
             }
         };
-        Some(format!("for this cluster, use {flag}"))
+        let flags = flags(&self.options, profile);
+        (!flags.is_empty()).then(|| Asked::One(flags.join(" ")))
     }
 
     /// The variable may be set only for this command, or for the whole shell.
@@ -50,4 +74,24 @@ impl Connections {
         current.as_deref() == Some(profile)
             && text_variable("DFSCTL_PROFILE").is_none_or(|it| it == profile)
     }
+}
+
+fn with_peer(flags: &str) -> String {
+    format!(
+        "you asked the cluster of {flags}; a command for the other cluster needs the profile of that one"
+    )
+}
+
+/// Returns the flags with which another command reaches the same cluster.
+pub(crate) fn flags(options: &GlobalOptions, profile: Option<&str>) -> Vec<String> {
+    let profile = profile.map(|name| format!("--profile {name}"));
+    let sequencers = Some(options.sequencers.join(",")).filter(|it| !it.is_empty());
+    let sequencers = sequencers.map(|all| format!("--sequencers {all}"));
+    profile.into_iter().chain(sequencers).collect()
+}
+
+/// Returns true if the text has a command that names no cluster. Advice is plain text, because servers also write it.
+pub(crate) fn has_plain_command(text: &str) -> bool {
+    let names_cluster = |it: &str| it.starts_with("--profile ") || it.starts_with("--sequencers ");
+    text.split("dfsctl ").skip(1).any(|it| !names_cluster(it))
 }

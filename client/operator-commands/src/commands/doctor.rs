@@ -47,8 +47,8 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         None => cluster(call).await?,
     };
     tell(call, lsn, &findings)?;
-    if findings.iter().any(|it| it.verdict != Verdict::Ok) {
-        super::status::note_profile(call);
+    if findings.iter().any(|it| it.verdict != Verdict::Ok) && call.output.is_table() {
+        call.messages.advised_in_output();
     }
     if findings
         .iter()

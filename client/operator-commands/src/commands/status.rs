@@ -57,8 +57,8 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         };
         let seen = looked.inspect_err(|failure| nobody(call, failure))?;
         let health = print(call, &seen)?;
-        if health != Health::Healthy {
-            note_profile(call);
+        if health != Health::Healthy && call.output.is_table() {
+            call.messages.advised_in_output();
         }
         call.exit.add(health.exit());
         return Ok(());
@@ -72,19 +72,6 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
             return Ok(());
         }
         call.env.sleep(every).await;
-    }
-}
-
-/// Advice names no profile, so it would act on the current cluster.
-pub(super) fn note_profile(call: &Call) {
-    if let Some(name) = call
-        .options
-        .profile_flag()
-        .filter(|_| call.output.is_table())
-    {
-        call.messages.note(&format!(
-            "add --profile {name} to the commands for this cluster"
-        ));
     }
 }
 

@@ -434,8 +434,10 @@ fn a_key_that_has_left_its_file_is_reported_and_the_advice_starts_an_encrypted_c
         it["trouble"].as_str().is_some_and(|it| it.contains("key"))
     });
 
+    system.steps("profile add again 127.0.0.1:1; profile use again");
     let said = system.run(["--profile", "dev", "status"]).stderr;
     assert!(said.contains("add --profile dev"), "{said}");
+    system.steps("profile use dev");
     for (line, advice) in [
         ("backup schedule ./other --dry-run", "used.key"),
         (

@@ -438,9 +438,12 @@ fn advice_says_how_to_reach_a_cluster_that_is_not_the_current_one() {
 
     let said = system.refused(11, "--profile two repl promote west".split(' '));
     assert!(
-        said.contains("dfsctl ") && !said.contains("for this cluster"),
+        said.contains("you asked the cluster of --profile two;")
+            && !said.contains("for this cluster"),
         "{said}"
     );
+
+    assert_notes_name_the_cluster(&system, &sequencers);
 
     // A transfer reports its failures by itself.
     system.write("f", "too large");
@@ -471,4 +474,39 @@ fn a_profile_does_not_change_the_meaning_of_an_address_silently() {
     let said = system.run("dev up --dir other --port 0".split(' ')).stderr;
     assert!(said.contains("referred to another system"), "{said}");
     system.steps("dev down --dir other; dev up --dir dev --port 0; test -d plain:trial:/new");
+}
+
+fn assert_notes_name_the_cluster(system: &System, sequencers: &str) {
+    for (flags, is_named) in [
+        ("--profile dev", false),
+        ("--profile two", true),
+        (sequencers, true),
+    ] {
+        let said = system
+            .run(format!("{flags} gc run --keep 1d").split(' '))
+            .stderr;
+        assert!(said.contains("dfsctl gc run --keep 0s"), "{said}");
+        let note = format!("\nadd {flags} to the commands for this cluster\n");
+        assert_eq!(said.ends_with(&note), is_named, "{said}");
+    }
+}
+
+#[test]
+fn an_error_names_the_branch_of_its_addresses() {
+    let system = System::up();
+    system.steps("branch create b");
+    for (line, is_named) in [
+        ("cat b:/missing", true),
+        ("mv b:/missing b:/other", true),
+        ("cat /missing", false),
+        ("cp /missing b:/other", false),
+        ("put missing b:/other", false),
+    ] {
+        let said = system.refused(3, line.split(' '));
+        assert_eq!(
+            said.contains("missing (in the branch b)"),
+            is_named,
+            "{said}"
+        );
+    }
 }
