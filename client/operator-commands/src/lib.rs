@@ -5,6 +5,7 @@
 //! - `status/`: the state of a cluster, and its problems
 //! - `following.rs`: follows long work until it ends
 //! - `tellers.rs`, `rates.rs`, `doctor/`: read the figures of all processes, and judge them
+//! - `bucket_traces.rs`: recognizes directories that are buckets
 //! - `record.rs`: formats records of the log for people
 //! - `proof_check.rs`: checks the proof of a record without a cluster
 //! - `screen.rs`: draws a screen repeatedly, for `status --watch` and `top`

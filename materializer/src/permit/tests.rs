@@ -198,6 +198,23 @@ fn changes_leave_the_owners_and_bits_that_posix_prescribes() {
     assert_eq!(touched.mtime_ns, rig.alone.now_ns, "a writer cannot choose");
 }
 
+/// Makes a change of the caller, whose uid and gid on its own machine are 77.
+fn land_as_local_user(rig: &mut Rig, mutate: v1::Mutate) {
+    let mut request = v1::Request {
+        uid: 77,
+        gid: 77,
+        op: Some(v1::request::Op::Mutate(mutate.into())),
+        ..v1::Request::default()
+    };
+    super::own_by_default(&rig.alone.caller.verified().unwrap().user, &mut request);
+    let Some(v1::request::Op::Mutate(mutate)) = request.op else {
+        panic!("it is a change")
+    };
+    let planned = rig.alone.plan(&mutate, None, None).unwrap();
+    rig.alone.fly(planned);
+    rig.alone.land_all();
+}
+
 #[test]
 fn a_mode_and_an_owner_that_nobody_chose_replace_nothing() {
     let mut rig = Rig::new();
@@ -213,19 +230,7 @@ fn a_mode_and_an_owner_that_nobody_chose_replace_nothing() {
             mode_not_chosen: true,
             ..op(change(command))
         };
-        let mut request = v1::Request {
-            uid: 77,
-            gid: 77,
-            op: Some(v1::request::Op::Mutate(mutate.into())),
-            ..v1::Request::default()
-        };
-        super::own_by_default(&rig.alone.caller.verified().unwrap().user, &mut request);
-        let Some(v1::request::Op::Mutate(mutate)) = request.op else {
-            panic!("it is a change")
-        };
-        let planned = rig.alone.plan(&mutate, None, None).unwrap();
-        rig.alone.fly(planned);
-        rig.alone.land_all();
+        land_as_local_user(&mut rig, mutate);
         let (_, at) = command.split_once(' ').unwrap();
         assert_eq!(rig.attr(at), expected, "{name}: {command}");
     }
@@ -244,19 +249,7 @@ fn only_an_administrator_copies_an_owner() {
             owner_is_copied: true,
             ..op(change(&format!("put /a/by-{name} 640")))
         };
-        let mut request = v1::Request {
-            uid: 77,
-            gid: 77,
-            op: Some(v1::request::Op::Mutate(mutate.into())),
-            ..v1::Request::default()
-        };
-        super::own_by_default(&rig.alone.caller.verified().unwrap().user, &mut request);
-        let Some(v1::request::Op::Mutate(mutate)) = request.op else {
-            panic!("it is a change")
-        };
-        let planned = rig.alone.plan(&mutate, None, None).unwrap();
-        rig.alone.fly(planned);
-        rig.alone.land_all();
+        land_as_local_user(&mut rig, mutate);
         let stored = rig.alone.stat(&format!("/a/by-{name}")).unwrap();
         assert_eq!(stored.attr.unwrap().uid, uid, "{name}");
     }

@@ -382,9 +382,9 @@ impl Restoring {
             Ok(None) => return Ok(None),
             Ok(Some(quota)) => match Box::pin(self.fs.set_quota(&paths.to, quota)).await {
                 Ok(_) => return Ok(None),
-                Err(refusal) => without_quota(refusal, &paths.to, Some(quota)),
+                Err(refusal) => without_quota(refusal, &paths.to, quota),
             },
-            Err(refusal) => without_quota(refusal, &paths.to, None),
+            Err(refusal) => unknown_quota(refusal, &paths.to),
         };
         match refusal.is_final() {
             true => Ok(Some(refusal)),
@@ -459,12 +459,16 @@ fn too_long(directory: &Address, name: &[u8], past: Option<&Entry>) -> Refusal {
     Refusal::new(Code::Invalid, what, why).advice(advice)
 }
 
-/// Says how a directory gets the quota that the restore could not set. `quota` is `None` if it could not be read.
-fn without_quota(refusal: Refusal, at: &Address, quota: Option<v1::QuotaChange>) -> Refusal {
-    let Some(quota) = quota else {
-        let advice = "If it had a quota, set it with dfsctl quota set. Repeating the restore does not set it";
-        return (refusal.naming(format!("cannot read the earlier quota of {at}"))).advice(advice);
-    };
+fn unknown_quota(refusal: Refusal, at: &Address) -> Refusal {
+    let advice =
+        "If it had a quota, set it with dfsctl quota set. Repeating the restore does not set it";
+    refusal
+        .naming(format!("cannot read the earlier quota of {at}"))
+        .advice(advice)
+}
+
+/// Says how a directory gets the quota that the restore could not set.
+fn without_quota(refusal: Refusal, at: &Address, quota: v1::QuotaChange) -> Refusal {
     let bytes = quota.bytes_max.map(|most| format!(" --bytes {most}"));
     let entries = quota.entries_max.map(|most| format!(" --entries {most}"));
     let limits: String = bytes.into_iter().chain(entries).collect();
@@ -524,7 +528,7 @@ mod tests {
             (Code::TimedOut, "may lack", "Repeat the restore"),
         ] {
             let refusal = Refusal::new(code, "", "");
-            let said = without_quota(refusal, &Address::default(), Some(quota)).into_wire();
+            let said = without_quota(refusal, &Address::default(), quota).into_wire();
             assert!(said.what.contains(what), "{said:?}");
             assert!(said.advice.starts_with(how), "{said:?}");
             assert!(said.advice.ends_with("PATH --bytes 5"), "{said:?}");

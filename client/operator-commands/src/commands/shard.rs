@@ -190,7 +190,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let name = shard.to_string();
     call.output
         .result("ShardChange", lsn, fields, name.as_bytes(), &line)?;
-    for note in noted.into_iter().flatten() {
+    for note in noted {
         call.messages.note(&note);
     }
     Ok(())
@@ -224,8 +224,8 @@ async fn await_take_over(call: &Call, fs: &Fs, to: &v1::MoveShard) {
 }
 
 /// Returns what a user may not expect of a change. An operator who may not read its path gets no notes.
-async fn notes(fs: &Fs, change: &Change) -> Vec<Option<String>> {
-    match change {
+async fn notes(fs: &Fs, change: &Change) -> Vec<String> {
+    let notes = match change {
         Change::SplitAt(path) => vec![
             missing(fs, path).await,
             divided_quota(fs, path).await,
@@ -233,7 +233,8 @@ async fn notes(fs: &Fs, change: &Change) -> Vec<Option<String>> {
         ],
         Change::AddLease(path) => vec![missing(fs, path).await],
         _ => Vec::new(),
-    }
+    };
+    notes.into_iter().flatten().collect()
 }
 
 async fn missing(fs: &Fs, path: &[u8]) -> Option<String> {

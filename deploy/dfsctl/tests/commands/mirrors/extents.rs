@@ -5,13 +5,13 @@ use crate::system::{System, lsn, until};
 use std::io::Write;
 use std::process::Stdio;
 
-fn with_three_units() -> System {
+pub(super) fn with_three_units() -> System {
     let system = System::new();
     ok(&system, "dev up --port 0 --units 3");
     system
 }
 
-fn create(east: &System, west: &System) {
+pub(super) fn create(east: &System, west: &System) {
     ok(
         west,
         &format!("repl create mirror west --peer {} -y", address(east)),

@@ -1,4 +1,5 @@
 //! Tries to demote a source whose mirror is slow, paused or small, and to promote a mirror without log units.
+use super::extents::{create, with_three_units};
 use super::{address, follows, mirror, ok, pair_with_units, put};
 use crate::system::{Ended, System, until};
 use std::process::Stdio;
@@ -57,14 +58,9 @@ pub(super) fn assert_demotion_blames_the_mirror(east: &System, west: &System) {
 
 #[test]
 fn a_mirror_with_fewer_units_is_named_before_the_roles_change() {
-    let (east, west) = (System::new(), System::up());
-    east.start("--units 3");
-    let first = put(&east, "first");
-    let create = format!("repl create mirror west --peer {} -y", address(&east));
-    until("is it a mirror", || {
-        (west.run(create.split(' ')).code == 0).then_some(())
-    });
-    follows(&west, first);
+    let (east, west) = (with_three_units(), System::up());
+    put(&east, "first");
+    create(&east, &west);
     let demote = format!("repl demote east --peer {} --dry-run", address(&west));
     for (system, line) in [
         (&east, &*demote),
