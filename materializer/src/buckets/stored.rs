@@ -12,6 +12,9 @@ use std::sync::Arc;
 /// Each step of catching up writes about this many rows, which takes some milliseconds.
 const ROWS_PER_STEP: usize = if cfg!(test) { 5 } else { 4096 };
 
+/// A longer queue would take more than about 50 MiB. The store then gains fewer buckets at once.
+const QUEUED_MAX: usize = if cfg!(test) { 8 } else { 1 << 18 };
+
 /// A step by which a store gains or loses buckets. It changes neither the state nor its digest.
 #[derive(Debug)]
 pub(crate) enum BucketMove {
@@ -20,7 +23,7 @@ pub(crate) enum BucketMove {
     /// Rows of these buckets, exactly as they were at the beginning.
     Fill(Vec<v1::StoredRow>),
     /// Applies more changes than were queued since the last such step, so the queue shrinks under any load. After the last
-    /// change, the store holds the buckets.
+    /// change, the store holds the buckets. If the queue was too long, it holds only some, and the others have left rows.
     CatchUp,
     GiveUp(Buckets),
     /// Deletes rows of buckets that the store does not hold.
@@ -29,6 +32,8 @@ pub(crate) enum BucketMove {
 
 pub(crate) struct StoredBuckets {
     pub(crate) held: Arc<Buckets>,
+    begun: Buckets,
+    /// Those of them that the store is still to gain.
     filling: Buckets,
     /// Their changes since the beginning, with their LSNs.
     queued: VecDeque<(u64, BucketChange)>,
@@ -44,6 +49,7 @@ impl StoredBuckets {
     pub(crate) fn of(stored: &dyn Read) -> Result<StoredBuckets, ViewError> {
         Ok(StoredBuckets {
             held: Arc::new(buckets::held(stored)?),
+            begun: Buckets::new(),
             filling: Buckets::new(),
             queued: VecDeque::new(),
             backlog: usize::MAX,
@@ -77,7 +83,19 @@ impl StoredBuckets {
             }
         }
         self.changes.extend(changes);
+        self.shorten_queue();
         Ok(())
+    }
+
+    /// Leaves half of the buckets to a later move. One bucket always stays, so that each move gains something.
+    fn shorten_queue(&mut self) {
+        while self.queued.len() > QUEUED_MAX && self.filling.len() > 1 {
+            let half = self.filling.iter().take(self.filling.len() / 2);
+            self.filling = half.copied().collect();
+            self.queued
+                .retain(|(_, change)| self.filling.contains(&change.bucket()));
+            self.backlog = usize::MAX;
+        }
     }
 
     pub(crate) fn end_batch(&mut self) {
@@ -90,11 +108,12 @@ impl StoredBuckets {
         let mut batch = Layer::default();
         match step {
             BucketMove::Begin(buckets) => {
+                self.begun = buckets.clone();
                 (self.filling, self.queued, self.backlog) = (buckets, VecDeque::new(), usize::MAX);
             }
             BucketMove::Fill(rows) => {
                 for row in rows {
-                    let is_begun = self.filling.contains(&buckets::of_key(&row.key));
+                    let is_begun = self.begun.contains(&buckets::of_key(&row.key));
                     assert!(is_begun, "FOLD-H4: `Begin` comes first");
                     batch.set(
                         Keyspace::Blocks,
@@ -121,6 +140,7 @@ impl StoredBuckets {
         while replaced.len() < ROWS_PER_STEP {
             let Some((lsn, change)) = self.queued.pop_front() else {
                 let gained = std::mem::take(&mut self.filling);
+                self.begun.clear();
                 self.hold(&*self.held | &gained, batch);
                 break;
             };

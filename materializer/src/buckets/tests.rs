@@ -125,28 +125,53 @@ fn buckets_and_their_digests_are_what_they_always_were() {
     );
 }
 
+/// Makes one move of the buckets that the store lacks, and folds a record before each of its steps.
+fn gain(log: &Log, folder: &mut Folder) {
+    let (lacking, begun_lsn) = (&**ALL_BUCKETS - &folder.part().buckets, folder.stamp().lsn);
+    let stored = folder.snapshot().scan(
+        Keyspace::Blocks,
+        &buckets::all_rows().start,
+        &buckets::all_rows().end,
+    );
+    let litter = stored
+        .map(|row| row.unwrap().0)
+        .filter(|key| lacking.contains(&buckets::of_key(key)));
+    let litter = BucketMove::Delete(litter.collect());
+    step(folder, litter);
+    step(folder, BucketMove::Begin(lacking.clone()));
+    for row in rows(&log.at(begun_lsn), &lacking) {
+        log.next(folder, |_| ());
+        step(folder, BucketMove::Fill(vec![row]));
+    }
+    while lacking.is_disjoint(&folder.part().buckets) {
+        log.next(folder, |_| ());
+        step(folder, BucketMove::CatchUp);
+    }
+}
+
 #[test]
 fn a_store_gains_buckets_while_it_folds() {
-    let log = Log::new();
+    let (log, mut counts_of_moves) = (Log::new(), Vec::new());
     for begun_lsn in (log.divided_lsn..log.rig.last()).step_by(3) {
-        let (gained, mut folder) = (half(0), log.without(&half(0)));
+        let (mut folder, mut moves) = (log.without(&half(0)), 0);
         while folder.stamp().lsn < begun_lsn && log.next(&mut folder, |_| ()) {}
-        assert_eq!(rows(&folder.snapshot().part(), &gained), []);
-        step(&mut folder, BucketMove::Begin(gained.clone()));
-        for row in rows(&log.at(begun_lsn), &gained) {
-            log.next(&mut folder, |_| ());
-            step(&mut folder, BucketMove::Fill(vec![row]));
-        }
+        assert_eq!(rows(&folder.snapshot().part(), &half(0)), []);
         while !folder.part().has_all_buckets() {
-            log.next(&mut folder, |_| ());
-            step(&mut folder, BucketMove::CatchUp);
+            gain(&log, &mut folder);
+            moves += 1;
         }
+        counts_of_moves.push(moves);
         let whole = log.at(folder.stamp().lsn);
         assert_eq!(
             rows(&folder.part(), &ALL_BUCKETS),
             rows(&whole, &ALL_BUCKETS)
         );
     }
+    // A queue that is too long divides a move.
+    assert!(
+        counts_of_moves.contains(&1) && counts_of_moves.iter().any(|it| *it > 1),
+        "{counts_of_moves:?}"
+    );
 }
 
 #[test]

@@ -128,11 +128,12 @@ impl OwnBuckets {
             self.step(BucketMove::Begin(Buckets::new())).await?;
             return Err(refusal);
         }
+        self.is_littered |= !lacking.is_subset(&self.store.part()?.buckets);
         self.stuck_since = None;
         self.store.persist().await
     }
 
-    /// Copies buckets from other nodes, or from a second fold.
+    /// Copies buckets from other nodes, or from a second fold. Under a heavy load, the store gains only some of them.
     async fn copy(&self, lacking: &Buckets, computed: Option<Folder>) -> Result<(), Refusal> {
         let hub = &self.store.hub;
         let lsn = self.step(BucketMove::Begin(lacking.clone())).await?;
@@ -161,7 +162,7 @@ impl OwnBuckets {
             rest.keys.start = page.end;
             self.step(BucketMove::Fill(page.rows)).await?;
         }
-        while !lacking.is_subset(&self.store.part()?.buckets) {
+        while lacking.is_disjoint(&self.store.part()?.buckets) {
             self.step(BucketMove::CatchUp).await?;
         }
         Ok(())
