@@ -35,6 +35,8 @@ use target::{Target, Units};
 
 /// The ids that a restore leaves out, because the former cluster may have given them after the state (FOLD-Y2).
 pub(crate) const IDS_SKIPPED: u64 = 1 << 26;
+/// It leaves out up to this many more. With a wider range, a few promotions would make inodes longer than 32 bits.
+const IDS_SPREAD: u64 = 1 << 28;
 
 /// Everything from which a cluster is restored.
 #[derive(Clone)]

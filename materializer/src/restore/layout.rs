@@ -14,9 +14,10 @@ use dfs_wire::v1::mutation::Kind;
 use dfs_wire::v1::redundancy::Rule;
 use dfs_wire::{CONTROL_SHARD, Code, Refusal, v1};
 use prost::Message;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::IDS_SKIPPED;
 use super::in_place::InPlace;
+use super::{IDS_SKIPPED, IDS_SPREAD};
 use crate::plan::Ids;
 use crate::replay::Census;
 use crate::state::walk::store_failed;
@@ -72,6 +73,13 @@ pub(crate) fn pins_of_copies(read: &dyn Read) -> Result<Vec<v1::PinId>, Refusal>
         .collect())
 }
 
+/// Returns the number of ids to leave out, which is the same in each attempt (FOLD-Y2). Other restores and promotions may
+/// have begun at the same id, and their clients may still run.
+fn ids_skipped(cluster_id: &[u8], origin: &v1::RestoreOrigin) -> u64 {
+    let hash = xxh3_64_with_seed(cluster_id, origin.digest ^ origin.lsn);
+    IDS_SKIPPED + hash % IDS_SPREAD
+}
+
 impl Layout {
     /// `units` is not empty.
     pub(super) fn new(
@@ -114,7 +122,7 @@ impl Layout {
             (usual, layout.outline.replication) = (Some(copies(count)), Some(count));
         }
         let for_snapshot = v1::Group {
-            group: ids.allocate() + IDS_SKIPPED,
+            group: ids.allocate() + ids_skipped(&cluster_id, origin),
             generation: 1,
             redundancy: usual,
             ..v1::Group::default()
