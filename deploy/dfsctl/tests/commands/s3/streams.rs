@@ -3,6 +3,8 @@ use super::wire::Client;
 use crate::system::System;
 
 const TAGS: &str = "<Tagging><TagSet><Tag><Key>a</Key><Value>1</Value></Tag></TagSet></Tagging>";
+const VERSIONING: &str =
+    "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
 const LIFECYCLE: &str = "<LifecycleConfiguration><Rule><Filter></Filter><Status>Enabled</Status>\
     <Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>";
 
@@ -37,8 +39,7 @@ impl Pair {
     }
 
     fn lock_new_objects_of_target(&self) {
-        let enabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
-        self.at_target.ok("PUT /my-bucket?versioning=", enabled);
+        self.at_target.ok("PUT /my-bucket?versioning=", VERSIONING);
         self.at_target
             .ok("PUT /my-bucket?object-lock=", super::locks::RULE);
     }
@@ -77,6 +78,19 @@ impl Pair {
         }
         assert_eq!(self.warnings("/ other:/ --two-way", rules), 1);
         assert_eq!(self.warnings(whole, rules), 0);
+        self.assert_differences_are_named(&two_way);
+    }
+
+    /// Only the bucket of the target must have versioning.
+    fn assert_differences_are_named(&self, whole: &str) {
+        let counts = |arguments| {
+            ["has versioning, but", "belongs to uid"].map(|it| self.warnings(arguments, it))
+        };
+        assert_eq!([whole, "/ other:/"].map(counts), [[1, 0], [1, 0]]);
+        self.at_source.ok("PUT /my-bucket?versioning=", VERSIONING);
+        self.target.steps("chown 7777 /my-bucket");
+        assert_eq!([whole, "/ other:/"].map(counts), [[0, 1], [0, 1]]);
+        assert_eq!(counts("/my-bucket/in other:/my-bucket/p"), [0, 0]);
     }
 
     /// Sends the waiting changes, and checks that both systems have this closed file.

@@ -8,8 +8,9 @@ use dfs_fs::{Address, Fs, ObjectAddress, Refusal, StreamEnd, When};
 use dfs_wire::objects::names::{Area, HiddenPath, hidden_key_below};
 use dfs_wire::objects::{LIFECYCLE, behind};
 use dfs_wire::shards::overlap;
-use dfs_wire::v1::object_request::Wanted;
+use dfs_wire::v1::{self, object_request::Wanted};
 use futures::future::join_all;
+use std::collections::BTreeSet;
 
 /// A stream's directory may be the root of a gateway. So many of its entries are checked, each with one request.
 const ENTRIES_MAX: u32 = 256;
@@ -25,6 +26,8 @@ struct Bucket {
     is_above: bool,
     has_lifecycle: bool,
     has_lock: bool,
+    has_versions: bool,
+    owner: u32,
 }
 
 pub(super) async fn warn(call: &Call, ends: [&StreamEnd; 2], is_two_way: bool) {
@@ -47,6 +50,20 @@ pub(super) async fn warn(call: &Call, ends: [&StreamEnd; 2], is_two_way: bool) {
         ));
     }
     let [of_source, of_target] = &buckets;
+    for (these, others, other_end) in [
+        (of_source, of_target, ends[1]),
+        (of_target, of_source, ends[0]),
+    ] {
+        for bucket in these.iter().filter(|it| !it.is_above) {
+            let partner = others
+                .iter()
+                .find(|it| !it.is_above && it.name == bucket.name);
+            if bucket.has_versions && !partner.is_some_and(|it| it.has_versions) {
+                warn_of_versioning(call, bucket, other_end, is_two_way);
+            }
+        }
+    }
+    Box::pin(warn_of_owners(call, ends, &buckets)).await;
     for one in of_source.iter().filter(|it| is_two_way && it.has_lifecycle) {
         let is_rival = |it: &&Bucket| it.has_lifecycle && overlap(&one.name, &it.name);
         if let Some(other) = of_target.iter().find(is_rival) {
@@ -55,6 +72,49 @@ pub(super) async fn warn(call: &Call, ends: [&StreamEnd; 2], is_two_way: bool) {
                  object in both clusters\n  do: keep the rules only in the bucket in which objects are tagged",
                 one.shown, other.shown
             ));
+        }
+    }
+}
+
+fn warn_of_versioning(call: &Call, bucket: &Bucket, other_end: &StreamEnd, is_two_way: bool) {
+    let Ok(other) = other_end.top.join(&bucket.name) else {
+        return;
+    };
+    let result = match is_two_way {
+        true => "A put or a deletion there then removes a version in both clusters",
+        false => "The two buckets then keep or list different versions",
+    };
+    call.messages.note(&format!(
+        "warning: the bucket {} has versioning, but {} does not, and a stream does not send that setting. {result}\n  \
+         do: enable versioning in both buckets before they are used",
+        bucket.shown, shown(other_end, &other)
+    ));
+}
+
+/// Owners are sent as numbers, and the directories of keys have no permissions for other users.
+async fn warn_of_owners(call: &Call, ends: [&StreamEnd; 2], buckets: &[Vec<Bucket>; 2]) {
+    let mut named = BTreeSet::new();
+    for (these, other_end) in buckets.iter().zip([ends[1], ends[0]]) {
+        for bucket in these
+            .iter()
+            .filter(|it| !it.is_above && named.insert(&it.name))
+        {
+            let Ok(at) = other_end.top.join(&bucket.name) else {
+                continue;
+            };
+            let found = Box::pin(other_end.fs.stat(&at, When::Head)).await;
+            if let Some(other) = found
+                .ok()
+                .map(|it| it.uid)
+                .filter(|uid| *uid != bucket.owner)
+            {
+                call.messages.note(&format!(
+                    "warning: the bucket {} belongs to uid {}, and {} to uid {other}. A stream sends owners as numbers, so an \
+                     owner may be unable to change the keys below a prefix that has arrived\n  \
+                     do: give both buckets to users with the same uid",
+                    bucket.shown, bucket.owner, shown(other_end, &at)
+                ));
+            }
         }
     }
 }
@@ -118,7 +178,9 @@ async fn with_settings(end: &StreamEnd, bucket: Address, name: Bytes) -> Option<
     let key = String::new();
     let at = ObjectAddress { bucket, key };
     let page = Box::pin(end.fs.objects(&at, When::Head, Wanted::Settings(true))).await;
-    let entry = page.ok()?.value.file?;
+    let page = page.ok()?.value;
+    let has_versions = page.versioning() != v1::Versioning::Off;
+    let entry = page.file?;
     let mut ruled = entry.ruled.iter().flat_map(|it| &it.directories);
     let has_lock =
         ruled.any(|it| it.above == 0 && it.rules.unwrap_or_default().object_lock.is_some());
@@ -128,5 +190,7 @@ async fn with_settings(end: &StreamEnd, bucket: Address, name: Bytes) -> Option<
         is_above: at.bucket.path().len() < end.top.path().len(),
         has_lifecycle: entry.xattrs.iter().any(|it| it.name == LIFECYCLE),
         has_lock,
+        has_versions,
+        owner: entry.attr.unwrap_or_default().uid,
     })
 }
