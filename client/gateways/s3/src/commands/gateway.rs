@@ -149,6 +149,12 @@ async fn check_access(cluster: &Cluster, cluster_id: &str) -> Outcome<Option<Loc
         return LocalKey::of(cluster_id).map(Some);
     }
     match cluster.fs.reveal_key("").await {
+        Err(refusal) if refusal.state_cause() == v1::StateCause::Mirror => Err(Failure::new(
+            Exit::State,
+            "cannot serve this cluster",
+            "it is a mirror, and cannot check the keys of the users of its source",
+            "Run the gateway for its source, which dfsctl repl list names, or promote the mirror first",
+        )),
         Err(refusal) if refusal.code() != Code::NotFound => Err(refusal.into()),
         _ => Ok(None),
     }

@@ -46,6 +46,8 @@ fn a_mirror_of_a_secured_source_is_only_for_administrators() {
     for line in ["ls /", "cat /first", "repl promote west -y --force"] {
         assert_eq!(as_bob(line), Some(5), "{line}");
     }
+    let said = west.refused(11, "gateway s3 --listen 127.0.0.1:0".split(' '));
+    assert!(said.contains("cannot check the keys"), "{said}");
     ok(&west, "log verify");
     assert!(ok(&west, "audit --refused --by bob").contains("read a mirror"));
 
