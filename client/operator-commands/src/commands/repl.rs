@@ -164,10 +164,10 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
 
 async fn all(call: &Call) -> Outcome<Vec<Replication>> {
     // The pins in a mirror belong to its source.
-    if let Some(own) = Box::pin(mirror::own(call)).await? {
+    if let Some(own) = Box::pin(mirror::list::own(call)).await? {
         return Ok(vec![own]);
     }
-    let mut all = Box::pin(mirror::followers(call)).await?;
+    let mut all = Box::pin(mirror::list::followers(call)).await?;
     all.extend(Box::pin(stream::list::all(call)).await?);
     Ok(all)
 }

@@ -1,5 +1,6 @@
 //! Mirrors one system in another one, with the commands of the help texts.
 mod archives;
+mod exchange;
 mod extents;
 mod last_changes;
 mod members;

@@ -1,20 +1,18 @@
-//! The commands for mirrors. This file creates and shows them, and has what the others share.
+//! The commands for mirrors. This file creates them, and has what the others share.
 pub(super) mod demote;
 mod fork;
+pub(super) mod list;
 pub(super) mod promote;
 pub(super) mod rewind;
 pub(super) mod verify;
 
-use super::Replication;
 use super::peer_files::PeerFiles;
 use crate::commands::encrypt;
-use crate::status::mirror as shown;
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
-use dfs_cli::output::Item;
 use dfs_cli::profile::{Profile, check_sequencer};
 use dfs_cli::remote::Cluster;
-use dfs_cli::{Exit, ask, calendar, figures, parse_bytes};
+use dfs_cli::{Exit, ask, figures, parse_bytes};
 use dfs_fs::{Address, Fs, When};
 use dfs_rpc::caller::Caller;
 use dfs_rpc::connector::NodeConnector;
@@ -378,7 +376,7 @@ async fn confirm_copy_in_clear(call: &Call, own: &Cluster, peer: &Peer) -> Outco
         return Ok(());
     }
     call.messages.note(&format!(
-        "warning: the source encrypts its disks, but this cluster stores data in clear at {in_clear}\n  do: if the copy must be encrypted too, give these processes a master key before they store it, as deploy/docs/encryption.md shows"
+        "warning: the other cluster encrypts its disks, but this cluster stores data in clear at {in_clear}\n  do: if the copy must be encrypted too, give these processes a master key before they store it, as deploy/docs/encryption.md shows"
     ));
     let question = "make this cluster a mirror? It stores the data of an encrypted source in clear";
     ask::confirm_at_terminal(question, call.options.yes || call.options.dry_run)
@@ -391,6 +389,12 @@ pub(super) async fn create(call: &Call, args: CreateArgs) -> Outcome {
     if seen.mirror.is_some() {
         let present = named(&seen, &args.name)?;
         Box::pin(confirm_source(call, &args, &present, &peer)).await?;
+        if present.source.as_ref().map(|it| &it.cluster_id)
+            != new.source.as_ref().map(|it| &it.cluster_id)
+        {
+            Box::pin(warn_of_shared_pin(call, &present, &peer)).await;
+            Box::pin(confirm_copy_in_clear(call, &own, &peer)).await?;
+        }
         return Box::pin(change(call, &own, args, &present, new.source)).await;
     }
     let last_lsn = seen.next_lsn.saturating_sub(1);
@@ -481,6 +485,26 @@ async fn confirm_source(
     ask::confirm(&question, call.options.yes)
 }
 
+/// A promotion removes the pins of all mirrors. So a pin in a successor of the source belongs to another mirror.
+async fn warn_of_shared_pin(call: &Call, mirror: &v1::Mirror, peer: &Peer) {
+    let (present, pin) = (
+        mirror.source.clone().unwrap_or_default(),
+        v1::PinId::of_mirror(&mirror.name),
+    );
+    let is_successor = peer
+        .lineage
+        .parts
+        .iter()
+        .any(|it| it.cluster_id == present.cluster_id);
+    if is_successor && Box::pin(peer.fs.pin(&pin)).await.is_ok() {
+        call.messages.warning(&format!(
+            "warning: the new source has the pin {pin} already. If another mirror uses it, the source notices only the faster \
+             one, and the other may have to catch up from a snapshot\n  \
+             do: if it has such a mirror, replace one of the two by a new cluster with another name"
+        ));
+    }
+}
+
 /// Refuses a cluster that has files or keeps some. Returns whether it has had any.
 async fn check_empty(own: &Cluster, last_lsn: u64) -> Outcome<bool> {
     if last_lsn == 0 {
@@ -527,124 +551,9 @@ pub(super) async fn check_is_stream(call: &Call, verb: &str, name: &str) -> Outc
     Err(Failure::new(Exit::State, what, why, advice))
 }
 
-/// Returns the mirrors of this cluster.
-pub(super) async fn followers(call: &Call) -> Outcome<Vec<Replication>> {
-    let own = call.connections.cluster().await?;
-    let pins = match own.fs.pins(NamedPinKind::Mirror).await {
-        // An older build has no pins.
-        Err(refusal) if refusal.code() == Code::Mismatch => return Ok(Vec::new()),
-        pins => pins?,
-    };
-    Ok(pins
-        .value
-        .iter()
-        .filter_map(|it| of_source(it, pins.lsn))
-        .collect())
-}
-
-/// Returns the mirror that this cluster is.
-pub(super) async fn own(call: &Call) -> Outcome<Option<Replication>> {
-    let own = call.connections.cluster().await?;
-    let Some(mirror) = history(call, &own.connector).await?.mirror else {
-        return Ok(None);
-    };
-    let status = Box::pin(own.fs.status()).await?;
-    let report = shown::report(&status).cloned().unwrap_or_default();
-    let is_known = !report.name.is_empty();
-    let report = v1::MirrorReport {
-        name: mirror.name,
-        source: mirror.source.unwrap_or_default().sequencers,
-        bytes_per_s: mirror.bytes_per_s,
-        is_closed: mirror.is_closed,
-        is_seeding: report.is_seeding || mirror.wants_repair || !is_known,
-        ..report
-    };
-    // A mirror that has just started must not look empty to somebody who decides on its promotion.
-    let unloaded = match mirror.base {
-        Some(_) => "a copy of the source, which no materializer has loaded yet",
-        None => "-",
-    };
-    Ok(Some(of_mirror(&report, unloaded)))
-}
-
-/// `unloaded` says what the mirror has while it reports no state.
-fn of_mirror(report: &v1::MirrorReport, unloaded: &str) -> Replication {
-    let or_none = |is_known: bool, cell: String| if is_known { cell } else { "-".to_owned() };
-    let (has_state, limit) = (report.lsn > 0, figures::bytes(report.bytes_per_s));
-    let last = format!(
-        "lsn {} at {}",
-        report.lsn,
-        calendar::format(report.log_time_us)
-    );
-    let mut details = vec![
-        ("HAS", if has_state { last } else { unloaded.to_owned() }),
-        (
-            "PROVEN",
-            or_none(has_state, format!("lsn {}", report.proven_lsn)),
-        ),
-        ("FETCHED", figures::bytes(report.fetched_bytes)),
-        (
-            "BANDWIDTH",
-            or_none(report.bytes_per_s > 0, format!("{limit}/s")),
-        ),
-    ];
-    details.extend(shown::lack_of_units(report).map(|lack| ("REDUNDANCY", lack)));
-    if report.lost_extents > 0 {
-        details.push(("LOST EXTENTS", report.lost_extents.to_string()));
-    }
-    if !report.trouble.is_empty() {
-        details.push(("TROUBLE", dfs_cli::quote::one_line(&report.trouble)));
-    }
-    let cells = vec![
-        report.name.clone(),
-        "mirror".to_owned(),
-        format!("from {}", report.source.join(",")),
-        report.state_word().to_owned(),
-        shown::lag_records(report).unwrap_or_else(|| "unknown".to_owned()),
-        or_none(has_state, shown::lag(report)),
-    ];
-    let (json, name) = (shown::to_json(report), report.name.clone().into_bytes());
-    Replication {
-        item: Item { json, name, cells },
-        details,
-        lsn: report.lsn,
-    }
-}
-
-/// A source knows only the pin, which follows the mirror within a minute. It has no address of the mirror.
-fn of_source(report: &v1::PinReport, lsn: u64) -> Option<Replication> {
-    let pin = report.pin.as_ref()?;
-    let id = pin.id();
-    let (name, lag) = (
-        pin.name.as_str(),
-        Duration::from_secs(report.lag_us / 1_000_000),
-    );
-    let json = json!({
-        "name": name, "type": "mirror", "direction": "to", "state": pin.state_word(), "pin": id.to_string(),
-        "mirrored_lsn": pin.lsn, "lag_records": report.lag_records, "lag_us": report.lag_us,
-    });
-    let cells = vec![
-        name.to_owned(),
-        "mirror".to_owned(),
-        "-".to_owned(),
-        pin.state_word().to_owned(),
-        format!("at most {}", figures::thousands(report.lag_records)),
-        format!("at most {}", figures::span(lag)),
-    ];
-    let name = name.as_bytes().to_vec();
-    Some(Replication {
-        item: Item { json, name, cells },
-        details: vec![
-            ("PIN", id.to_string()),
-            ("KEEPS FROM", format!("lsn {}", pin.lsn)),
-        ],
-        lsn,
-    })
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{of_source, predates_mirrors, v1};
+    use super::{predates_mirrors, v1};
     use dfs_wire::format::MIRRORS;
 
     #[test]
@@ -662,20 +571,5 @@ mod tests {
         assert!(predates(Some(MIRRORS - 1)));
         assert!(!predates(Some(MIRRORS)));
         assert!(!predates(None));
-    }
-
-    #[test]
-    fn a_source_shows_the_pin_of_a_mirror_and_no_peer() {
-        let report = v1::PinReport {
-            pin: Some(v1::NamedPin {
-                kind: v1::NamedPinKind::Mirror as i32,
-                name: "west".to_owned(),
-                ..v1::NamedPin::default()
-            }),
-            ..v1::PinReport::default()
-        };
-        let shown = of_source(&report, 1).expect("it has a pin");
-        assert_eq!(shown.item.cells[..3], ["west", "mirror", "-"]);
-        assert_eq!(shown.details[0], ("PIN", "mirror/west".to_owned()));
     }
 }

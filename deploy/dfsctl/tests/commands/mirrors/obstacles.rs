@@ -32,7 +32,7 @@ pub(super) fn assert_demotion_blames_the_mirror(east: &System, west: &System) {
         (west.json_with_any_code("status")["mirror"]["bytes_per_s"] == 1).then_some(())
     });
     let at_west = address(west);
-    let demote = format!("repl demote east --peer {at_west} -y --timeout 1s");
+    let demote = format!("repl demote east --peer {at_west} --bandwidth 0 -y --timeout 1s");
     // On a busy machine, an earlier step may use up the time-out.
     let refusal_with = |text: &str| {
         until("was the mirror named", || {

@@ -26,6 +26,9 @@ fn assert_stopped(west: &System, why: &str) {
 fn a_rewind_of_the_mirror_exports_what_its_source_has_lost() {
     let (east, west, _) = set_back();
     assert_stopped(&west, "dfsctl repl promote west --force");
+    let demote = format!("repl demote east --peer {} --dry-run", address(&west));
+    let said = east.run(demote.split(' ')).stderr;
+    assert!(said.contains("warning: the mirror is failing"), "{said}");
     let said = west.run("repl promote west --force -y".split(' ')).stderr;
     let rewind = format!("repl rewind west --peer {} --export", address(&east));
     assert!(said.contains(&rewind), "{said}");

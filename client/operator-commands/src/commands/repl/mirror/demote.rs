@@ -1,10 +1,13 @@
 //! `dfsctl repl demote`: ends the log of a source when its mirror has all of it, and makes the source a mirror.
-use super::{ASK_EVERY, CreateArgs, Peer, begin, check_formats, check_ordinary, history, unusable};
+use super::{
+    ASK_EVERY, Bandwidth, CreateArgs, Peer, begin, check_formats, check_ordinary,
+    confirm_copy_in_clear, history, unusable,
+};
 use crate::status::mirror::{knows_damage, lack_of_units, report};
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::remote::Cluster;
-use dfs_cli::{Exit, ask};
+use dfs_cli::{Exit, ask, figures, quote};
 use dfs_fs::{Address, Fs, Status};
 use dfs_wire::Refusal;
 use dfs_wire::v1::{self, NamedPinKind};
@@ -19,10 +22,10 @@ const NOTE_AFTER: Duration = Duration::from_secs(1);
 const WHAT: &str = "cannot demote this cluster";
 const OR_LEAVE: &str = "This cluster stays in safe mode until then; to accept changes again instead: dfsctl safemode leave";
 
-pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
+pub(crate) async fn run(call: &Call, mut args: CreateArgs) -> Outcome {
     let own = call.connections.cluster().await?;
     check_ordinary(&history(call, &own.connector).await?)?;
-    let (mirror, peer) = Box::pin(args.resolve(call, &own)).await?;
+    let (mut mirror, peer) = Box::pin(args.resolve(call, &own)).await?;
     let own_id = own.id().await?;
     let source = peer.mirror.as_ref().and_then(|it| it.source.as_ref());
     if source.is_none_or(|source| source.cluster_id != own_id) {
@@ -32,20 +35,18 @@ pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
         return Err(Failure::new(Exit::State, WHAT, why, advice));
     }
     Box::pin(check_formats(WHAT, &own.connector, &peer.connector)).await?;
-    let of_peer = |refusal| unusable(&peer.address, refusal);
     // This also shows that the mirror has a whole state, before any client is refused.
-    let has_lsn = peer.fs.digest(None).await.map_err(of_peer)?.lsn;
-    let name = peer.mirror.as_ref().map_or("", |it| &it.name);
-    note_weak_mirror(
-        call,
-        &Box::pin(peer.fs.status()).await.map_err(of_peer)?,
-        name,
-    );
-    let pins = own.fs.pins(NamedPinKind::Unspecified).await?;
-    note_other_mirrors(call, &pins.value, name, &args);
-    if call.options.dry_run || !call.options.yes {
-        Box::pin(note_slow_readers(call, &own.fs, pins.value, pins.lsn)).await;
+    let digest = peer.fs.digest(None).await;
+    let has_lsn = digest
+        .map_err(|refusal| unusable(&peer.address, refusal))?
+        .lsn;
+    let successor = peer.mirror.clone().unwrap_or_default();
+    let name = &successor.name;
+    if args.bandwidth == Some(Bandwidth::Keep) {
+        args.bandwidth = Some(Bandwidth::BytesPerSecond(successor.bytes_per_s));
+        mirror.bytes_per_s = successor.bytes_per_s;
     }
+    Box::pin(note_obstacles(call, &own, &peer, &successor, &args)).await?;
     if call.options.dry_run {
         return args.report(call, "MirrorDemoted", has_lsn, "");
     }
@@ -87,8 +88,56 @@ pub(crate) async fn run(call: &Call, args: CreateArgs) -> Outcome {
     Ok(())
 }
 
+/// Prints what the user should know before the question. `successor` has the settings of the peer.
+async fn note_obstacles(
+    call: &Call,
+    own: &Cluster,
+    peer: &Peer,
+    successor: &v1::Mirror,
+    args: &CreateArgs,
+) -> Outcome {
+    let status = Box::pin(peer.fs.status()).await;
+    let status = status.map_err(|refusal| unusable(&peer.address, refusal))?;
+    note_weak_mirror(call, &status, &successor.name);
+    let pins = own.fs.pins(NamedPinKind::Unspecified).await?;
+    note_other_mirrors(call, &pins.value, &successor.name, args);
+    note_limits(call, &pins.value, successor, args);
+    if call.options.dry_run || !call.options.yes {
+        Box::pin(note_slow_readers(call, &own.fs, pins.value, pins.lsn)).await;
+    }
+    Box::pin(confirm_copy_in_clear(call, own, peer)).await
+}
+
+/// Names the limits of the present mirror that this cluster does not get when it becomes one.
+fn note_limits(call: &Call, pins: &[v1::PinReport], successor: &v1::Mirror, args: &CreateArgs) {
+    if args.bandwidth.is_none() && successor.bytes_per_s > 0 {
+        call.messages.note(&format!(
+            "note: the peer fetches at most {}/s, but this cluster gets no limit\n  do: if it needs one, add --bandwidth keep",
+            figures::bytes(successor.bytes_per_s)
+        ));
+    }
+    let id = v1::PinId::of_mirror(&successor.name);
+    let mut pins = pins.iter().filter_map(|it| it.pin.as_ref());
+    let Some(pin) = pins.find(|it| it.id() == id) else {
+        return;
+    };
+    if pin.budget_bytes > 0 || pin.policy() != v1::PinPolicy::default() {
+        call.messages.note(&format!(
+            "note: the budget and the policy of {id} end with the promotion\n  \
+             do: to use them again, run on the peer once this cluster follows it: dfsctl pin set {} --budget {} --policy {}",
+            v1::PinId::of_mirror(&args.name), pin.budget_bytes, pin.policy().word()
+        ));
+    }
+}
+
 /// Warns of what the mirror lacks, because this cluster will become equal to it.
 fn note_weak_mirror(call: &Call, status: &Status, name: &str) {
+    if let Some(report) = report(status).filter(|it| !it.trouble.is_empty()) {
+        call.messages.warning(&format!(
+            "warning: the mirror is failing: {}\n  do: wait until it follows; otherwise the demotion fails, and leaves this cluster in safe mode",
+            quote::one_line(&report.trouble)
+        ));
+    }
     if knows_damage(status) {
         call.messages.note(&format!(
             "the mirror has damaged or missing copies of files, and cannot fetch them from here afterwards\n  do: first run on the peer: dfsctl repl verify {name} --repair"
@@ -164,6 +213,11 @@ fn note_other_mirrors(call: &Call, pins: &[v1::PinReport], successor: &str, args
     for pin in pins.iter().filter_map(|it| it.pin.as_ref()) {
         if pin.kind() == NamedPinKind::Mirror && pin.name != successor {
             let (name, command) = (&pin.name, command_to_follow(&pin.name, args));
+            if *name == args.name {
+                call.messages.warning(&format!(
+                    "warning: a further mirror is named {name} too, so both would share one pin\n  do: give this cluster another name"
+                ));
+            }
             let first = match args.files.is_empty() {
                 true => "",
                 false => "create an access key of an administrator on the peer, and ",

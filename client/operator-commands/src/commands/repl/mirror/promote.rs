@@ -200,7 +200,19 @@ async fn loaded(call: &Call, own: &Cluster) -> Outcome<v1::MirrorReport> {
         call.messages.note(&warning);
     }
     let report = shown::reports(&status).max_by_key(|report| report.lsn);
-    Ok(report.cloned().unwrap_or_default())
+    let report = report.cloned().unwrap_or_default();
+    let is_demoted = report.source_silent_us == u64::MAX;
+    if !is_demoted
+        && Box::pin(own.fs.safe_mode())
+            .await
+            .is_ok_and(|it| it.value.is_some())
+    {
+        call.messages.warning(
+            "warning: the source was in safe mode, and a promotion ends it\n  \
+             do: if nothing may be changed or deleted yet, run after the promotion: dfsctl safemode enter",
+        );
+    }
+    Ok(report)
 }
 
 /// A failed read only omits the warning, because it must not prevent a promotion.

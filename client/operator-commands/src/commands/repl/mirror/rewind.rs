@@ -1,15 +1,15 @@
 //! `dfsctl repl rewind`: exports what a former source has after the promotion of its mirror, and makes it a mirror of that.
 use super::fork::{self, Fork};
 use super::{
-    CreateArgs, Peer, begin, check_ordinary, check_security, check_source, history, never_quiet,
-    unusable,
+    CreateArgs, Peer, begin, check_ordinary, check_security, check_source, confirm_copy_in_clear,
+    history, never_quiet, unusable,
 };
 use crate::commands::log;
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::options::local_path;
 use dfs_cli::{Exit, ask, events, figures, quote};
-use dfs_fs::{Address, Fs, Kind, MAIN_TREE, Part, When};
+use dfs_fs::{Address, Branch, Fs, Kind, MAIN_TREE, Part, When};
 use dfs_wire::v1::NamedPinKind;
 use dfs_wire::{Code, Refusal};
 use futures::{StreamExt, TryStreamExt};
@@ -51,6 +51,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     Box::pin(note_lost_pins(call, &own.fs, &peer)).await?;
     check_new_directory(dir)?;
     Box::pin(warn_of_archives(call, &own.fs, fork)).await?;
+    Box::pin(confirm_copy_in_clear(call, &own, &peer)).await?;
     let records = figures::count(last_lsn.saturating_sub(fork), "record", "records");
     if call.options.dry_run {
         let done = format!("would have exported {records} after lsn {fork}, and ");
@@ -272,7 +273,14 @@ impl Export<'_> {
         Box::pin(self.files(MAIN_TREE, self.dir.join("files"), &mut met)).await?;
         let branches = self.fs.pins(NamedPinKind::Branch).await?.value;
         for pin in branches.into_iter().filter_map(|report| report.pin) {
-            let tree = self.fs.branch(&pin.name).await?.tree;
+            if pin.is_restoring() {
+                self.call.messages.note(&format!(
+                    "note: the export lacks the branch {}, because its restore has not finished; its files are in the archive",
+                    pin.name
+                ));
+                continue;
+            }
+            let tree = Branch::of(&pin).tree;
             let top = self.dir.join("branches").join(&pin.name);
             Box::pin(self.files(tree, top, &mut met)).await?;
         }
