@@ -61,8 +61,11 @@ use tonic::{Request, Response, Status};
 /// The flow-control window of a stream. It allows several parts of bulk data in flight, and is bounded so that a slow
 /// reader slows its sender down.
 pub(crate) const STREAM_WINDOW_BYTES: u32 = 4 << 20;
-/// The flow-control window of a connection; see [`STREAM_WINDOW_BYTES`].
-pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 32 << 20;
+/// The flow-control window of a connection for requests; see [`STREAM_WINDOW_BYTES`].
+const CONNECTION_WINDOW_BYTES: u32 = 32 << 20;
+/// The same for answers. Each stream that a caller does not read keeps its part of this window. If they used it up, the
+/// answer that the caller waits for could not arrive. The caller limits its memory by the streams that it opens.
+pub(crate) const ANSWERS_WINDOW_BYTES: u32 = 1 << 30;
 /// The largest frame of HTTP/2 that this side accepts. Each frame costs a system call, so the default of 16 KiB is too
 /// small. tonic copies the first frame of a message twice, so a frame should not hold a whole part of an extent.
 pub(crate) const FRAME_BYTES: u32 = 256 << 10;
@@ -83,7 +86,7 @@ const STREAMS_PER_CONNECTION_MAX: u32 = 1024;
 /// A connection is closed after this many streams with errors of HTTP/2, because each one takes memory until its peer
 /// reads the answer (RUSTSEC-2024-0003). tonic's default is no limit. hyper's 1,024 is too few for a connection that
 /// lasts for months: late data of a call that has ended counts too.
-const BROKEN_STREAMS_MAX: usize = 1 << 16;
+pub(crate) const BROKEN_STREAMS_MAX: usize = 1 << 16;
 
 /// A role that a process has, whether it runs already or not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -18,6 +18,8 @@ const BATCH_BYTES: usize = 4 << 20;
 const BATCH_EVENTS: usize = 1024;
 /// A stripe's scan is closed after this many cuts without frames of other processes. Most processes only write.
 const IDLE_CUTS_MAX: u32 = 256;
+/// So many stripes are scanned before the reader has reached their first LSN. Each of them takes up to 8 MiB.
+const STRIPES_AHEAD: usize = 4;
 
 pub(super) struct Reader {
     hub: Arc<CutHub>,
@@ -42,6 +44,7 @@ pub(super) struct Reader {
 
 /// A scan of all stripes over [from, joined).
 struct Past {
+    /// They are sorted by their first LSNs.
     scans: Vec<StripeScan>,
     from: Lsn,
     counted: u64,
@@ -144,12 +147,8 @@ impl Reader {
             };
             StripeScan::new(self.hub.clone(), stripe, wanted)
         };
-        let scans = self
-            .hub
-            .stripes(from, through)
-            .into_iter()
-            .map(scan)
-            .collect();
+        let mut scans = Vec::from_iter(self.hub.stripes(from, through).into_iter().map(scan));
+        scans.sort_by_key(StripeScan::first_lsn);
         self.past = Some(Past {
             scans,
             from,
@@ -182,7 +181,7 @@ impl Reader {
             return Ok(false);
         };
         let last = (self.joined.next_lsn - 1).min(self.bound);
-        past.poll(cx, last)?;
+        past.poll(cx, self.next, last)?;
         let covered = past
             .scans
             .iter()
@@ -319,11 +318,17 @@ impl Reader {
 }
 
 impl Past {
-    /// Polls all scans. An LSN is LOST only if no other stripe has it (LOG-R4).
-    fn poll(&mut self, cx: &mut Context<'_>, last: Lsn) -> Result<(), Refusal> {
+    /// Polls the scans that begin up to `next`, and a few more. An LSN is LOST only if no other stripe has it (LOG-R4).
+    fn poll(&mut self, cx: &mut Context<'_>, next: Lsn, last: Lsn) -> Result<(), Refusal> {
+        let begun = self.scans.partition_point(|it| it.first_lsn() <= next);
         loop {
             let mut lost = Vec::new();
-            for (at, scan) in self.scans.iter_mut().enumerate() {
+            for (at, scan) in self
+                .scans
+                .iter_mut()
+                .enumerate()
+                .take(begun + STRIPES_AHEAD)
+            {
                 match scan.poll(cx, last) {
                     Err(refusal) if scan.is_lost() => lost.push((at, refusal)),
                     polled => polled?,

@@ -121,6 +121,10 @@ impl StripeScan {
         }
     }
 
+    pub(super) fn first_lsn(&self) -> Lsn {
+        self.wanted.from_lsn
+    }
+
     /// Returns the LSN up to which the scan is complete. It exceeds every LSN once a bounded scan has ended.
     pub(super) fn covered(&self) -> Lsn {
         if self.has_ended() {

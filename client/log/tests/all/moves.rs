@@ -68,6 +68,26 @@ async fn a_stripe_that_is_closed_while_records_are_in_flight() {
     world.expect_all().await;
 }
 
+/// LOG-R1: each scan keeps its answers in memory until the reader reaches them.
+#[tokio::test(start_paused = true)]
+async fn a_reader_does_not_scan_all_stripes_at_once() {
+    const STRIPES: u64 = 20;
+    let mut world = World::new(STRIPES, 1, 1).await;
+    for stripe in 1..=STRIPES {
+        let tickets = world.send(3).await;
+        world.land(tickets).await;
+        if stripe < STRIPES {
+            world.cluster.open_stripe_late(stripe);
+            world.cluster.close_stripe(stripe - 1);
+        }
+    }
+    let (other, before) = (world.other_process(), world.cluster.scans());
+    let mut follower = other.follow(1, Follow::default()).await.unwrap();
+    follower.next().await.unwrap();
+    assert_eq!(world.cluster.scans() - before, 5);
+    world.expect_all().await;
+}
+
 /// LOG-R1: records before the first LSN of a stripe are returned without its units.
 #[tokio::test(start_paused = true)]
 async fn a_stripe_that_is_away_holds_back_nothing_that_is_older() {

@@ -328,3 +328,26 @@ async fn spans_are_left_with_another_when_the_first_hangs() {
     let left = env.timeout(Duration::from_secs(4), left);
     left.await.expect("in time").expect("kept");
 }
+
+/// A reader of the log leaves scans unread while it waits for another one.
+#[tokio::test]
+async fn answers_that_nobody_reads_hold_up_no_other_one() {
+    let (env, address) = (Env::real(), listen(b"one").await);
+    let unit = connector().unit(7, &address).await.expect("it answers");
+    let mut unread = Vec::new();
+    for _ in 0..(48 << 20) / PART_BYTES_MAX {
+        let mut parts = unit
+            .load(Caller::own(), long_load(0))
+            .await
+            .expect("it begins");
+        let header = env.timeout(Duration::from_secs(10), parts.next()).await;
+        header.expect("it is not held up");
+        unread.push(parts);
+    }
+    let last = unread.pop().expect("there are some");
+    let parts = env
+        .timeout(Duration::from_secs(10), last.collect::<Vec<_>>())
+        .await;
+    let parts = parts.expect("it is not held up");
+    assert!(parts.len() >= 2 && parts.iter().all(Result::is_ok));
+}
