@@ -5,7 +5,9 @@
 )]
 
 use std::future::poll_fn;
+use std::io;
 use std::pin::Pin;
+use std::sync::mpsc::sync_channel;
 use std::thread::Builder;
 use std::time::Duration;
 
@@ -34,7 +36,7 @@ impl Env {
         let (sender, receiver) = oneshot::channel();
         let (runtime, mut task) = (Handle::current(), InGroup::new(self.clone(), Box::pin(f)));
         let task = poll_fn(move |cx| keep_during(|| Pin::new(&mut task).poll(cx)));
-        let started = Builder::new().name(name.into()).spawn(move || {
+        let started = spawn_detached(name, move || {
             runtime.block_on(async {
                 tokio::select! {
                     biased;
@@ -59,9 +61,19 @@ impl Env {
 /// Drops `value` on its own thread, because closing it waits for a disk.
 pub fn drop_on_thread<T: Send + 'static>(value: T) {
     // If no thread can be started, the closure is dropped here, and the value with it.
-    let _ = Builder::new()
-        .name("closing".into())
-        .spawn(move || drop(value));
+    let _ = spawn_detached("closing", move || drop(value));
+}
+
+/// Starts a thread that nobody joins. It ends only after its handle is dropped, because glibc may read the freed stack of
+/// a thread that ends while it is detached (its bug 19951).
+pub(crate) fn spawn_detached(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    let (detaching, detached) = sync_channel::<()>(0);
+    drop(Builder::new().name(name.into()).spawn(move || {
+        work();
+        let _ = detached.recv(); // the sender is only dropped
+    })?);
+    drop(detaching);
+    Ok(())
 }
 
 /// Blocks this thread for `d`. Only for work inside [`Env::blocking`] or [`Env::spawn_thread`].

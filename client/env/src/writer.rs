@@ -1,8 +1,4 @@
 //! The single thread that writes to a directory. It takes jobs from a bounded queue, and runs them in order (ENV-E3).
-#![allow(
-    clippy::disallowed_methods,
-    reason = "the thread of the real disk is made here and nowhere else"
-)]
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -13,6 +9,7 @@ use parking_lot::{Condvar, Mutex};
 use tokio::sync::{Semaphore, oneshot};
 
 use crate::disk::stale_handle;
+use crate::thread::spawn_detached;
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -50,12 +47,10 @@ impl Writer {
             permits,
         });
         let served = queue.clone();
-        std::thread::Builder::new()
-            .name("disk-writer".into())
-            .spawn(move || {
-                serve(&served);
-                drop(lock);
-            })?;
+        spawn_detached("disk-writer", move || {
+            serve(&served);
+            drop(lock);
+        })?;
         Ok(Writer { queue })
     }
 

@@ -38,6 +38,7 @@ use dfs_wire::roles::RoleName;
 use logging::Lines;
 use rustix::process::{Resource, getrlimit, setrlimit};
 use std::process::ExitCode;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
@@ -50,6 +51,9 @@ const TAKEN_BACK_WITHIN: Duration = Duration::from_secs(1);
 const IDLE_THREAD_KEPT: Duration = Duration::from_secs(1);
 /// The limit of open files that the service of systemd sets too.
 const OPEN_FILES: u64 = 65_536;
+
+/// The process ends without waiting for the threads of its runtime.
+static IS_ENDING: AtomicBool = AtomicBool::new(false);
 
 fn main() -> ExitCode {
     let arguments = match arguments::parse(std::env::args_os().collect()) {
@@ -75,9 +79,20 @@ fn main() -> ExitCode {
     // A thread that still waits for a terminal or a disk does not delay the end, unless it may have to remove a file.
     match leaves_files && exit == Exit::Interrupted {
         true => runtime.shutdown_timeout(TAKEN_BACK_WITHIN),
-        false => runtime.shutdown_background(),
+        false => {
+            IS_ENDING.store(true, Ordering::SeqCst);
+            runtime.shutdown_background();
+        }
     }
     exit.into()
+}
+
+/// Keeps a thread until the process ends. tokio detaches its threads while they end, and glibc may then read a freed stack
+/// (its bug 19951). A command that had succeeded would end with SIGSEGV.
+fn stay_if_ending() {
+    while IS_ENDING.load(Ordering::SeqCst) {
+        std::thread::park();
+    }
 }
 
 /// Shells and systemd allow 1,024 unless a program asks for more. Each connection of a server needs one.
@@ -127,6 +142,7 @@ fn runtime(command: &Command) -> std::io::Result<Runtime> {
     }
     builder
         .thread_keep_alive(IDLE_THREAD_KEPT)
+        .on_thread_stop(stay_if_ending)
         .enable_all()
         .build()
 }
