@@ -35,8 +35,8 @@ use parking_lot::{Mutex, MutexGuard};
 use std::io::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// The size of the batches that may wait in memory. The fold stops while fjall takes them, so a larger buffer delays the
@@ -472,9 +472,9 @@ impl View for LsmView {
         Ok(())
     }
 
-    fn compact(&self, space: Keyspace) -> Result<Compacted, ViewError> {
-        let done = complete_compaction::run(&self.store, space);
-        done.map_err(|error| of(&error))
+    fn compact(&self, space: Keyspace, waiter: Weak<()>) -> Result<Compacted, ViewError> {
+        let done = complete_compaction::run(&self.store, space, waiter);
+        done.map_err(|error| self.store.met(&error))
     }
 
     fn set_share(&self, share: f64) {

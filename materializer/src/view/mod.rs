@@ -33,7 +33,7 @@ pub(crate) use progress::Progress;
 use crate::state::inherited;
 use bytes::Bytes;
 use dfs_env::Lack;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 /// The part of the store that contains a row. Batches on disk use this order, and removed numbers are never used
 /// again.
@@ -354,8 +354,9 @@ pub trait View: Send + Sync {
     fn flush(&self) -> Result<(), ViewError> {
         Ok(())
     }
-    /// Writes the tables of a keyspace again without the deleted rows. This may take minutes.
-    fn compact(&self, _: Keyspace) -> Result<Compacted, ViewError> {
+    /// Writes the tables of a keyspace again without the deleted rows. This may take minutes, so it gives way once the
+    /// value behind `_waiter` is dropped.
+    fn compact(&self, _: Keyspace, _waiter: Weak<()>) -> Result<Compacted, ViewError> {
         Ok(Compacted::Completely)
     }
     /// Says which fraction of the entries of files this store has, so that it can use less memory (FOLD-D10).

@@ -51,7 +51,10 @@ impl OwnStore {
 
     /// Drops the flushed deletions of a keyspace. The next flush frees their space.
     pub(super) async fn compact(&self, space: Keyspace) -> Result<Compacted, Refusal> {
-        self.renewed_after(move |view| view.compact(space)).await
+        let waiting = Arc::new(());
+        let waiter = Arc::downgrade(&waiting);
+        self.renewed_after(move |view| view.compact(space, waiter))
+            .await
     }
 
     /// A flush drops only what no snapshot can read. So it is repeated after the loop has taken a new snapshot.

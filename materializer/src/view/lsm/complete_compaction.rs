@@ -13,7 +13,8 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 
 /// The remaining runs leave the workers time to catch up.
 const RUNS_TOLERATED: usize = RUNS_MAX / 2;
@@ -28,33 +29,52 @@ thread_local! {
 struct Attempt {
     space: Keyspace,
     all: [Keyspace; 5],
-    /// Set when it gives way. lsm-tree would leave these tables until the next start.
-    unfinished: OnceLock<Vec<PathBuf>>,
+    /// It gives way once nobody waits for it, because a new role cannot open the store before.
+    waiter: Weak<()>,
+    has_given_way: AtomicBool,
+    /// Set when the merge ends early. lsm-tree would leave these tables until the next start.
+    unfinished: OnceLock<io::Result<Vec<PathBuf>>>,
 }
 
 /// Blocks on the disk.
-pub(super) fn run(store: &Store, space: view::Keyspace) -> fjall::Result<Compacted> {
+pub(super) fn run(
+    store: &Store,
+    space: view::Keyspace,
+    waiter: Weak<()>,
+) -> fjall::Result<Compacted> {
     // In an idle store these runs would stay, and each attempt would give way at once.
     store.reduce_runs(RUNS_TOLERATED)?;
-    attempt(store, space)
+    attempt(store, space, waiter)
 }
 
-fn attempt(store: &Store, space: view::Keyspace) -> fjall::Result<Compacted> {
+fn attempt(store: &Store, space: view::Keyspace, waiter: Weak<()>) -> fjall::Result<Compacted> {
     let attempt = Arc::new(Attempt {
         space: store.spaces[space as usize].clone(),
         all: store.spaces.clone(),
+        waiter,
+        has_given_way: AtomicBool::new(false),
         unfinished: OnceLock::new(),
     });
     BEGINS.set(Some(attempt.clone()));
     let compacted = attempt.space.major_compact();
     BEGINS.set(None);
-    let Some(unfinished) = attempt.unfinished.get() else {
-        return compacted.map(|()| Compacted::Completely);
-    };
+    let deleted = attempt
+        .unfinished
+        .get()
+        .map_or(Ok(()), |tables| delete(store, tables));
+    match attempt.has_given_way.load(Ordering::Relaxed) {
+        true => deleted.map(|()| Compacted::GaveWay),
+        false => compacted.map(|()| Compacted::Completely),
+    }
+}
+
+fn delete(store: &Store, tables: &io::Result<Vec<PathBuf>>) -> fjall::Result<()> {
+    let tables = tables
+        .as_ref()
+        .map_err(|error| io::Error::from(error.kind()))?;
     // This is refused after a failed flush, whose table may be in use on the disk although it is not in memory.
     store.database.persist(PersistMode::Buffer)?;
-    unfinished.iter().try_for_each(std::fs::remove_file)?;
-    Ok(Compacted::GaveWay)
+    Ok(tables.iter().try_for_each(std::fs::remove_file)?)
 }
 
 /// Returns the factory that every keyspace must be opened with.
@@ -75,6 +95,7 @@ impl Factory for Filters {
                 first_table: attempt.space.tree.next_table_id(),
                 attempt,
                 rows: 0,
+                is_merging: false,
             }),
             None => Box::new(KeepsAll),
         }
@@ -94,19 +115,36 @@ struct GivesWay {
     /// From this id on, tables belong to this compaction or to a flush.
     first_table: u64,
     rows: u64,
+    /// Before the merge, lsm-tree holds a lock. After it, the tables may be in use on the disk.
+    is_merging: bool,
 }
 
 impl CompactionFilter for GivesWay {
     fn filter_item(&mut self, _: ItemAccessor<'_>, _: &Context) -> CompactionFilterResult {
-        self.rows += 1;
+        (self.rows, self.is_merging) = (self.rows + 1, true);
+        let attempt = &self.attempt;
         let is_crowded = |space: &Keyspace| space.tree.l0_run_count() > RUNS_TOLERATED;
-        if self.rows.is_multiple_of(ROWS_BETWEEN_CHECKS) && self.attempt.all.iter().any(is_crowded)
+        if self.rows.is_multiple_of(ROWS_BETWEEN_CHECKS)
+            && (attempt.waiter.strong_count() == 0 || attempt.all.iter().any(is_crowded))
         {
-            let tables = unused_tables(&self.attempt.space, self.first_table)?;
-            self.attempt.unfinished.get_or_init(|| tables);
+            attempt.has_given_way.store(true, Ordering::Relaxed);
             return Err(io::Error::from(ErrorKind::Interrupted).into());
         }
         Ok(Verdict::Keep)
+    }
+
+    fn finish(mut self: Box<Self>) {
+        self.is_merging = false;
+    }
+}
+
+impl Drop for GivesWay {
+    /// Notes the tables of a merge that has given way or failed, before any other compaction can run.
+    fn drop(&mut self) {
+        if self.is_merging && !std::thread::panicking() {
+            let unused = || unused_tables(&self.attempt.space, self.first_table);
+            self.attempt.unfinished.get_or_init(unused);
+        }
     }
 }
 
@@ -145,24 +183,69 @@ mod tests {
         }
     }
 
+    fn compact(view: &LsmView) -> Result<Compacted, view::ViewError> {
+        let waiter = Arc::new(());
+        view.compact(Head, Arc::downgrade(&waiter))
+    }
+
+    fn assert_no_unused_table(space: &Keyspace) {
+        let files = std::fs::read_dir(space.path().join("tables")).unwrap();
+        assert_eq!(files.count(), space.tree.table_count());
+    }
+
+    #[test]
+    fn it_ends_when_nobody_waits_for_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let view = LsmView::open(directory.path()).unwrap();
+        let head = &view.store.spaces[Head as usize];
+        add_runs(head, 2);
+        assert_eq!(view.compact(Head, Weak::new()), Ok(Compacted::GaveWay));
+        assert_no_unused_table(head);
+    }
+
+    #[test]
+    fn it_reports_damage_and_leaves_no_tables_behind() {
+        let directory = tempfile::tempdir().unwrap();
+        let view = LsmView::open(directory.path()).unwrap();
+        let head = &view.store.spaces[Head as usize];
+        for key in 0..5000u64 {
+            let value = xxhash_rust::xxh3::xxh3_128(&key.to_be_bytes());
+            head.insert(key.to_be_bytes(), value.to_be_bytes()).unwrap();
+        }
+        head.tree.flush_active_memtable(0).unwrap();
+        let mut tables = std::fs::read_dir(head.path().join("tables")).unwrap();
+        let table = tables.next().unwrap().unwrap().path();
+        let mut bytes = std::fs::read(&table).unwrap();
+        let middle = bytes.len() / 2;
+        bytes[middle] ^= 0xff;
+        std::fs::write(table, bytes).unwrap();
+
+        assert!(compact(&view).unwrap_err().wants_refold());
+        assert!(view.store.damaged.load(Ordering::Relaxed));
+        assert_no_unused_table(head);
+    }
+
     #[test]
     fn it_gives_way_to_writes_of_any_keyspace_and_leaves_no_tables_behind() {
+        let waiter = Arc::new(());
         for busy in [Head, Slots] {
             let directory = tempfile::tempdir().unwrap();
             let view = LsmView::open(directory.path()).unwrap();
             let [head, busy] = [Head, busy].map(|it| &view.store.spaces[it as usize]);
             add_runs(head, 1);
             add_runs(busy, RUNS_TOLERATED + 1);
-            assert_eq!(attempt(&view.store, Head).unwrap(), Compacted::GaveWay);
-            let files = std::fs::read_dir(head.path().join("tables")).unwrap();
-            assert_eq!(files.count(), head.tree.table_count());
+            assert_eq!(
+                attempt(&view.store, Head, Arc::downgrade(&waiter)).unwrap(),
+                Compacted::GaveWay
+            );
+            assert_no_unused_table(head);
             // Other compactions can continue, and do not give way.
             add_runs(busy, RUNS_MAX - RUNS_TOLERATED);
             view.store.reduce_runs(RUNS_MAX).unwrap();
             assert_eq!(busy.tree.l0_run_count(), 0);
 
             add_runs(head, 3);
-            assert_eq!(view.compact(Head), Ok(Compacted::Completely));
+            assert_eq!(compact(&view), Ok(Compacted::Completely));
             assert_eq!(head.tree.table_count(), 1);
             let rows = head.iter().map(|row| row.value().unwrap());
             assert_eq!(rows.filter(|row| **row == [2]).count(), ROWS);
@@ -175,7 +258,7 @@ mod tests {
         let view = LsmView::open(directory.path()).unwrap();
         add_runs(&view.store.spaces[Head as usize], 1);
         add_runs(&view.store.spaces[Slots as usize], RUNS_TOLERATED + 1);
-        assert_eq!(view.compact(Head), Ok(Compacted::Completely));
+        assert_eq!(compact(&view), Ok(Compacted::Completely));
     }
 
     #[test]
