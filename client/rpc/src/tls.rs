@@ -3,6 +3,7 @@
 //! - [`Tls`]: the certificates with which a process makes and accepts connections now; [`Identity`]: one set of them
 //! - [`Presented`]: what a connection has proved
 //! - `accept.rs`, `dial.rs`: the two sides of a new connection; `link.rs`: its socket; `verifiers.rs`: judge certificates
+//! - `names.rs`: looks up the host of a new connection
 //! - [`Authority`]: the CA of the cluster; `described.rs`: reads a certificate; [`JoinToken`]: admits a new member
 //! - [`Keyring`]: gets, renews and issues the certificates of a member; [`SecurityDirectory`]: stores them
 //!
@@ -16,6 +17,7 @@ mod directory;
 mod identity;
 mod keyring;
 mod link;
+mod names;
 mod presented;
 mod token;
 mod verifiers;
@@ -50,6 +52,7 @@ struct Shared {
     falls_back: AtomicBool,
     dialled: PlainLinks,
     accepted: PlainLinks,
+    names: names::Names,
 }
 
 impl Tls {

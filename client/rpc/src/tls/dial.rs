@@ -91,7 +91,7 @@ impl Target {
     }
 
     async fn socket(&self) -> Result<TcpStream, Refusal> {
-        let mut tcp = HttpConnector::new();
+        let mut tcp = HttpConnector::new_with_resolver(self.tls.0.names.clone());
         tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
         tcp.set_nodelay(true);
         tcp.set_keepalive(Some(TCP_KEEPALIVE));
