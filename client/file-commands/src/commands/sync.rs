@@ -23,7 +23,8 @@ use std::sync::Arc;
 #[derive(clap::Args, Debug)]
 #[command(
     after_help = "DST becomes equal to SRC: contents, links, modes, owners and times, and with \
-        --xattrs also extended attributes and ACLs. Without --delete, entries that only DST has are kept. \
+        --xattrs also extended attributes and ACLs. Without it, the group of a copy gets the rights in the mask of an ACL. \
+        Without --delete, entries that only DST has are kept. \
         In a cluster, --delete removes the versions and uploads in a directory .s3 only together with their bucket.
 
 SRC and DST are addresses, which begin with / or with a name and :/, or local paths. Write file:/PATH for a \

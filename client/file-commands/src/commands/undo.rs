@@ -294,7 +294,9 @@ fn line_of(step: &UndoStep, outcome: UndoOutcome, why: &str, dry_run: bool) -> O
     let line = format!("{did} {kind} {paths} of lsn {lsn}");
     Some(match (why, step.kept_lsn) {
         ("", 0) => line,
-        ("", kept) => format!("{line}: it comes back as it was at lsn {kept}, with new inodes"),
+        ("", kept) => format!(
+            "{line}: it comes back as a snapshot has it at lsn {kept}, with new inodes and without later changes"
+        ),
         (why, _) => format!("{line}: {why}"),
     })
 }
