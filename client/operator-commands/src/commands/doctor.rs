@@ -82,8 +82,17 @@ async fn of_certificates(call: &Call, connector: &NodeConnector) -> Vec<Finding>
         return Vec::new();
     };
     let now_us = call.env.wall_us();
-    let all = members.answered.iter();
-    all.filter_map(|it| certificates::finding(&it.name, &it.state, now_us))
+    let all = Vec::from_iter(
+        members
+            .answered
+            .iter()
+            .map(|it| (it.name.as_str(), &it.state)),
+    );
+    let expiring = all
+        .iter()
+        .filter_map(|(name, state)| certificates::finding(name, state, now_us));
+    expiring
+        .chain(certificates::of_keys(&all, members.silent.is_empty()))
         .collect()
 }
 

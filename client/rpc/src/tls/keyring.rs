@@ -15,6 +15,7 @@ use crate::connector::NodeConnector;
 use crate::serve::SharedRoles;
 use bytes::Bytes;
 use dfs_env::{Env, hex};
+use dfs_keys::Secret;
 use dfs_wire::{Refusal, v1};
 use parking_lot::Mutex;
 use std::path::PathBuf;
@@ -53,6 +54,10 @@ pub struct Keyring {
     held: Mutex<Held>,
     /// Held while a new certificate is on its way.
     changing: tokio::sync::Mutex<()>,
+}
+
+fn fingerprint(secret: &Secret) -> String {
+    hex::encode(&secret.derive("fingerprint", b"").expose()[..8])
 }
 
 impl Keyring {
@@ -99,6 +104,7 @@ impl Keyring {
             is_external,
             has_ca_key: !held.ca_key.is_empty(),
             has_secret: held.secret.is_some(),
+            secret_fingerprint: held.secret.as_ref().map(fingerprint).unwrap_or_default(),
             plain_connections: self.tls.0.dialled.count() as u32,
             access_lsn: access.lsn(),
             security: access.security() as i32,

@@ -26,8 +26,20 @@ struct Member {
 }
 
 async fn start(config: KeyringConfig, sequencers: Vec<String>) -> Result<Member, Refusal> {
+    start_in(
+        tempfile::tempdir().expect("a directory"),
+        config,
+        sequencers,
+    )
+    .await
+}
+
+async fn start_in(
+    dir: TempDir,
+    config: KeyringConfig,
+    sequencers: Vec<String>,
+) -> Result<Member, Refusal> {
     let (env, roles) = (Env::real(), SharedRoles::default());
-    let dir = tempfile::tempdir().expect("a directory");
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound").to_string();
     let connector = NodeConnector::new(env.clone(), roles.clone(), sequencers);
@@ -133,6 +145,51 @@ async fn a_member_joins_and_renews_while_its_connections_stay_open() {
     assert_ne!(before.serial, after.serial);
     assert_eq!(open.state().await.expect("still open").serial, after.serial);
     assert!(second.asked_by(&first.connector).await.is_ok());
+}
+
+#[tokio::test]
+async fn a_lost_secret_is_fetched_and_never_made_again() {
+    let first = founder().await;
+    let second = first.joined_by(first.token()).await.expect("it joins");
+    let without_secret = async |member: &Member, sequencers| {
+        let dir = tempfile::tempdir().expect("a directory");
+        std::fs::create_dir(dir.path().join("security")).expect("made");
+        let files = member.directory().own_files().into_iter();
+        for file in files.filter(|it| !it.ends_with("secret")) {
+            let name = file.strip_prefix(member.dir.path()).expect("it is there");
+            std::fs::copy(&file, dir.path().join(name)).expect("copied");
+        }
+        start_in(dir, KeyringConfig::default(), sequencers)
+            .await
+            .expect("it starts")
+    };
+    let asked = async |member: &Member| member.asked_by(&first.connector).await.expect("connected");
+    let right = asked(&first)
+        .await
+        .state()
+        .await
+        .expect("shown")
+        .secret_fingerprint;
+    assert!(!right.is_empty());
+
+    let member = without_secret(&second, vec![first.address.clone()]).await;
+    let (service, env) = (asked(&member).await, Env::real());
+    let fetched =
+        async { while service.state().await.expect("shown").secret_fingerprint != right {} };
+    env.timeout(Duration::from_secs(30), Box::pin(fetched))
+        .await
+        .expect("it is fetched");
+    assert!(member.dir.path().join("security/secret").is_file());
+
+    let issuer = without_secret(&first, Vec::new()).await;
+    assert!(
+        !asked(&issuer)
+            .await
+            .rotate()
+            .await
+            .expect("renewed")
+            .has_secret
+    );
 }
 
 #[tokio::test]

@@ -1,4 +1,5 @@
 //! Asks all members about their certificates.
+use crate::doctor::certificates::RESTORE_CA_KEY;
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
@@ -106,7 +107,9 @@ impl Members {
             return Ok(issuer);
         }
         self.all_answer(what)?;
+        let has_ca = self.answered.iter().any(|it| !it.state.ca.is_empty());
         let (why, advice) = match self.answered.iter().any(|it| it.state.is_external) {
+            false if has_ca => ("no member has the key of the cluster's CA", RESTORE_CA_KEY),
             true => (
                 "the cluster uses an external CA",
                 "Get a certificate from that CA",

@@ -6,6 +6,7 @@ use super::administrator::{Operator, OperatorFlags};
 use super::members::{Member, Members};
 use super::word;
 use crate::commands::access::change_in;
+use crate::doctor::certificates::copy_secret;
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
@@ -81,7 +82,12 @@ fn founder(members: &Members) -> Outcome<&Member> {
         let advice = "Stop the process that has the wrong one, move `security` out of its data directory, and start it again";
         return Err(refused(why, advice));
     }
-    members.issuer(WHAT)
+    let issuer = members.issuer(WHAT)?;
+    if !issuer.state.has_secret {
+        let why = format!("{} has lost the secret of the cluster", issuer.name);
+        return Err(refused(why, &copy_secret(&first.name)));
+    }
+    Ok(issuer)
 }
 
 async fn enrol(call: &Call, members: &Members, founder: &Member) -> Outcome {

@@ -65,7 +65,8 @@ impl Keyring {
         }
     }
 
-    /// Signs a new certificate for this process. Creates the CA and the secret first if they are missing.
+    /// Signs a new certificate for this process. Creates the CA first if it is missing, and the secret with the first
+    /// certificate. A lost secret is not replaced, because other members may still have it.
     pub(super) async fn sign_own(&self, held: Held) -> Result<(), Refusal> {
         let validity = self.validity(self.config.lifetime);
         let authority = match held.authority() {
@@ -78,7 +79,9 @@ impl Keyring {
             own: own_text(&certificate, &authority.certificate, &request),
             ca: authority.certificate,
             ca_key: authority.key,
-            secret: Some(held.secret.unwrap_or_else(Secret::random)),
+            secret: held
+                .secret
+                .or_else(|| held.own.is_empty().then(Secret::random)),
         };
         self.adopt(held).await
     }
@@ -99,7 +102,8 @@ impl Keyring {
             return self.adopt(Held { secret, ..held }).await;
         }
         let stored = self.on_disk(SecurityDirectory::load).await?;
-        self.sign_own(stored).await
+        let secret = Some(stored.secret.clone().unwrap_or_else(Secret::random));
+        self.sign_own(Held { secret, ..stored }).await
     }
 
     /// Gets the certificate and the secret of a running process, unless it has them.

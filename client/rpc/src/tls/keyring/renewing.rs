@@ -40,9 +40,7 @@ impl Keyring {
         if self.config.external.is_some() {
             self.rotate(Caller::own()).await?;
             if held.secret.is_none() && self.gate.lsn() > 0 {
-                let sequencers = self.connector()?.sequencer_addresses();
-                let _changing = self.changing.lock().await;
-                self.fetch_secret(&sequencers).await?;
+                self.fetch_secret_of_sequencers().await?;
             }
             return Ok(());
         }
@@ -51,10 +49,23 @@ impl Keyring {
         };
         // The process may have become a sequencer after it has joined.
         let lacks_key = self.config.is_sequencer && held.ca_key.is_empty();
-        match lacks_key || own.renews_us() <= self.env.wall_us() {
-            true => self.rotate(Caller::own()).await,
-            false => Ok(()),
+        let is_due = lacks_key || own.renews_us() <= self.env.wall_us();
+        let rotated = if is_due {
+            self.rotate(Caller::own()).await
+        } else {
+            Ok(())
+        };
+        // Its file was lost.
+        if held.secret.is_none() {
+            self.fetch_secret_of_sequencers().await?;
         }
+        rotated
+    }
+
+    async fn fetch_secret_of_sequencers(&self) -> Result<(), Refusal> {
+        let sequencers = self.connector()?.sequencer_addresses();
+        let _changing = self.changing.lock().await;
+        self.fetch_secret(&sequencers).await
     }
 
     /// Gets a new key and a new certificate. With an external CA, reads its files again.
