@@ -78,7 +78,7 @@ async fn cause_of(call: &Call, mount: &Mount, directory: &Path) -> Option<Stop> 
     (mount.fs.older_answers() > before).then(|| Stop {
         what: "it answers with an older state than this mount has seen".into(),
         act: format!(
-            "if the cluster was restored from an older copy, end the programs that use the mount, run dfsctl umount {directory}, and mount it again"
+            "if the cluster was rewound, or restored from an older copy, end the programs that use the mount, run dfsctl umount {directory}, and mount it again"
         ),
     })
 }

@@ -25,14 +25,22 @@ struct Record {
 }
 
 impl Record {
-    /// Returns whether a promotion or a mirror explains that the record is missing. Then no session is shared (FOLD-T2).
+    /// Returns whether a promotion of the log explains that the record is missing. Then no id is given twice (FOLD-T2).
+    fn is_promoted_in(self, history: &v1::HistoryAnswer) -> bool {
+        let mut promotions = history
+            .renewals
+            .iter()
+            .filter(|it| it.former_cluster_id.is_empty());
+        promotions.any(|it| it.from_lsn <= self.lsn && self.log_time_us < it.log_time_us)
+    }
+
+    /// Returns whether the cluster has become a mirror since, which replaces all its records, and ends its sessions.
     fn is_replaced_in(self, history: &v1::HistoryAnswer) -> bool {
-        let covers = |it: &v1::Renewal| {
-            // A promoted mirror has the records of its source at all earlier LSNs.
-            let replaces_all = !it.former_cluster_id.is_empty();
-            (replaces_all || it.from_lsn <= self.lsn) && self.log_time_us < it.log_time_us
-        };
-        history.mirror.is_some() || history.renewals.iter().any(covers)
+        let mut restores = history
+            .renewals
+            .iter()
+            .filter(|it| !it.former_cluster_id.is_empty());
+        history.mirror.is_some() || restores.any(|it| self.log_time_us < it.log_time_us)
     }
 }
 
@@ -41,6 +49,8 @@ pub(crate) struct Continuity {
     /// The newest record in the answers of checked streams.
     seen: Mutex<Record>,
     is_broken: AtomicBool,
+    /// The client keeps inodes, which may name other files in the log of another cluster.
+    keeps_inodes: AtomicBool,
 }
 
 impl Continuity {
@@ -63,6 +73,18 @@ impl Continuity {
         self.is_broken.load(Ordering::Relaxed)
     }
 
+    pub(crate) fn keep_inodes(&self) {
+        self.keeps_inodes.store(true, Ordering::Relaxed);
+    }
+
+    fn keeps_inodes(&self) -> bool {
+        self.keeps_inodes.load(Ordering::Relaxed)
+    }
+
+    fn may_lose(&self, seen: Record, history: &v1::HistoryAnswer) -> bool {
+        seen.is_promoted_in(history) || !self.keeps_inodes() && seen.is_replaced_in(history)
+    }
+
     /// The check waits for a replica that lags, so requests that such a replica can answer go without it.
     fn is_needed_for(&self, op: &Op) -> bool {
         match (op, view_of(op)) {
@@ -70,6 +92,7 @@ impl Continuity {
             (Op::OpenSession(_) | Op::KeepSession(_) | Op::CloseSession(_), _) => true,
             (_, Some(Wanted::Linearizable(_) | Wanted::Leased(_))) => true,
             (_, Some(Wanted::AtLeastLsn(_) | Wanted::BoundedUs(_))) => self.is_broken(),
+            (_, Some(Wanted::AtLsn(_))) => self.keeps_inodes(),
             _ => false,
         }
     }
@@ -104,19 +127,29 @@ impl Dialog {
                 // The log ends before this LSN.
                 Code::Invalid => true,
                 Code::Trimmed => continuity.is_broken(),
-                // A mirror that lacks the state still refuses changes at once.
-                Code::NotYet if self.history().await.mirror.is_some() => return Ok(()),
+                Code::NotYet if self.history().await.mirror.is_some() => {
+                    return self.at_mirror_behind(op, refusal);
+                }
                 code if asks_again(code) || continuity.is_broken() => return Err(refusal),
                 // The node denies the caller or cannot read the log. Its answer to `op` may name the primary.
                 _ => return Ok(()),
             },
         };
-        if is_missing && !seen.is_replaced_in(&self.history().await) {
+        if is_missing && !continuity.may_lose(seen, &self.history().await) {
             return Err(self.note_missing(seen));
         }
         continuity.is_broken.store(false, Ordering::Relaxed);
         link.set_checked();
         Ok(())
+    }
+
+    /// A mirror that lacks the state still refuses changes at once. But it may have another record there when a read arrives.
+    fn at_mirror_behind(&self, op: &Op, not_yet: Refusal) -> Result<(), Refusal> {
+        if view_of(op).is_none() || !self.continuity.keeps_inodes() {
+            return Ok(());
+        }
+        self.newest.count_older();
+        Err(not_yet)
     }
 
     /// Asks for the time of a record. Concurrent requests share the answer, and each stops waiting at its own time.
@@ -147,7 +180,8 @@ impl Dialog {
             "its log lacks the record that this client has seen at LSN {}",
             seen.lsn
         );
-        let advice = "If the cluster was restored from an older copy, restart this client";
+        let advice =
+            "If the cluster was rewound, or restored from an older copy, restart this client";
         let refusal = Refusal::new(Code::Unavailable, "cannot use the cluster", why).advice(advice);
         if !self.continuity.is_broken.swap(true, Ordering::Relaxed) {
             tracing::error!(%refusal, advice, "the cluster has lost records");

@@ -44,6 +44,12 @@ impl Fs {
         self.shared.session.fate_of(sent).await
     }
 
+    /// Makes this client stop using a cluster that has given up a record that it has seen, as in a rewind (FOLD-S6). A program
+    /// that keeps inodes needs this, because they may name other files afterwards.
+    pub fn will_keep_inodes(&self) {
+        self.shared.dialog.continuity.keep_inodes();
+    }
+
     /// Returns the newest record that this client has seen (FOLD-S6), for a later client.
     pub fn newest_record(&self) -> Seen<()> {
         self.shared.dialog.continuity.seen()

@@ -234,7 +234,9 @@ async fn writing(fs: &Fs, args: &Args) -> Outcome<Writing> {
         Err(it) if it.state_cause() == v1::StateCause::SafeMode => Ok(Writing::Possible),
         Err(it) if it.state_cause() == v1::StateCause::Mirror => match args.read_only {
             true => Ok(Writing::Mirror),
-            false => Err(it.into()),
+            false => Err(it
+                .advice("Add --read-only, or use its source, which dfsctl repl list names")
+                .into()),
         },
         Err(it) if matches!(it.code(), Code::State | Code::Mismatch | Code::Invalid) => {
             Ok(Writing::OlderFormat)

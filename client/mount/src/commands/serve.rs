@@ -199,6 +199,7 @@ async fn start(
     let connecting = Fs::connect_after(call.env.clone(), cluster.connector, config, succession);
     let fs = Box::pin(connecting).await?;
     fs.will_run_for_long();
+    fs.will_keep_inodes();
     Box::pin(noting.continue_session(&fs)).await?;
     grants::fetch_for_root(&fs, &prepared.options, prepared.root.inode, past).await;
     let (watcher, mut notices) = fs.watch(prepared.options.root.tree());

@@ -183,6 +183,9 @@ impl Mount {
             file.was_stored |= written.is_ok();
             file.waits.room.notify_waiters();
         }
+        let is_mirror = written
+            .as_ref()
+            .is_err_and(|it| it.state_cause() == StateCause::Mirror);
         match written.as_ref().map_err(Refusal::code) {
             Ok(written) => {
                 let pending = state.edit(ino, Unsaved::stored).unwrap_or_default();
@@ -195,6 +198,8 @@ impl Mount {
                     "they may have been appended, and must not be repeated",
                 );
             }
+            // After a promotion, they would overwrite what the other cluster has written until then.
+            Err(_) if is_mirror => self.lose(state, ino, "the cluster has become a mirror"),
             Err(_) => self.check_session(state, ino),
         }
         state.table.end_store(ino);

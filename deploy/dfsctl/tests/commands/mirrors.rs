@@ -4,6 +4,7 @@ mod exchange;
 mod extents;
 mod last_changes;
 mod members;
+mod mounts;
 mod obstacles;
 mod secured;
 mod set_back;
@@ -72,7 +73,10 @@ fn assert_refusals(east: &System, west: &System) {
     east.refused(2, "shard split /a --if-lsn 1".split(' '));
     std::fs::create_dir(west.path("mounted")).expect("made");
     let said = west.refused(11, ["mount", "/", "mounted", "--dry-run"]);
-    assert!(said.contains("it is a mirror"), "{said}");
+    assert!(
+        said.contains("it is a mirror") && said.contains("--read-only"),
+        "{said}"
+    );
     west.refused(11, ["log", "tail"]);
 }
 

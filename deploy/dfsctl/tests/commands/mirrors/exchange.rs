@@ -83,7 +83,13 @@ fn a_promotion_warns_that_it_ends_safe_mode() {
     assert!(!said(&west, &format!("{promote} --dry-run")).contains("safe mode"));
     let entered = lsn(&ok(&east, "safemode enter -y"));
     mirror(&west, |it| it["mirrored_lsn"].as_u64() >= Some(entered));
-    assert!(said(&west, promote).contains("dfsctl safemode enter"));
+    let demote = format!("repl demote east --peer {} -y", address(&west));
+    for (system, line) in [(&west, format!("{promote} --dry-run")), (&east, demote)] {
+        assert!(
+            said(system, &line).contains("dfsctl safemode enter"),
+            "{line}"
+        );
+    }
 }
 
 #[test]

@@ -54,6 +54,7 @@ pub(crate) async fn run(call: &Call, mut args: CreateArgs) -> Outcome {
     ask::confirm(question, call.options.yes)?;
     // Readers may have been added while the question was open.
     let pins = own.fs.pins(NamedPinKind::Unspecified).await?.value;
+    let was_safe = own.fs.safe_mode().await?.value.is_some();
     let last_lsn = Box::pin(own.fs.set_safe_mode(true)).await?.lsn;
     let ending = async {
         let behind = Box::pin(wait_for_readers(call, &own.fs, pins, last_lsn)).await;
@@ -79,6 +80,9 @@ pub(crate) async fn run(call: &Call, mut args: CreateArgs) -> Outcome {
     call.messages.note(&format!(
         "neither cluster accepts changes now\n  do: run on the peer: dfsctl repl promote {name}"
     ));
+    if was_safe {
+        call.messages.note("safe mode was on before this command, and the promotion ends it\n  do: if it should last, run on the peer afterwards: dfsctl safemode enter");
+    }
     if !args.files.is_empty() {
         call.messages.note(&format!(
             "the promotion ends the credentials that this cluster has for the peer\n  do: afterwards, create an access key of an administrator there, and run here: {}",

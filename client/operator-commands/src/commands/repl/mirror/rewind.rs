@@ -98,7 +98,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         dir.display()
     );
     args.mirror.report(call, "MirrorRewound", fork, &done)?;
-    call.messages.note("running clients still remember the records that were given up\n  do: restart the gateways and mounts of this cluster");
+    call.messages.note("running clients still remember the records that were given up\n  do: restart the gateways of this cluster. Unmount its mounts, and mount them again with --read-only");
     call.messages.note(&format!(
         "LSNs above {fork} now name other changes, but the archives and proofs of this cluster still have the former ones\n  \
          do: discard such LSNs and ids that you have noted for --if-lsn, --at or undo"
