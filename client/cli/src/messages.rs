@@ -83,8 +83,9 @@ impl Messages {
         self.has_advised.fetch_or(!self.is_quiet, Ordering::Relaxed);
     }
 
+    /// Returns false for programs, which may expect a failure in the last line.
     pub(crate) fn has_advised(&self) -> bool {
-        self.has_advised.load(Ordering::Relaxed)
+        !self.is_json && self.has_advised.load(Ordering::Relaxed)
     }
 
     /// Prints a failure. [`crate::Call::failed`] also names its cluster, and counts it for the exit code.

@@ -74,7 +74,7 @@ pub(crate) fn pins_of_copies(read: &dyn Read) -> Result<Vec<v1::PinId>, Refusal>
 }
 
 /// Returns the number of ids to leave out, which is the same in each attempt (FOLD-Y2). Other restores and promotions may
-/// have begun at the same id, and their clients may still run.
+/// have started at the same id, and their clients may still run.
 fn ids_skipped(cluster_id: &[u8], origin: &v1::RestoreOrigin) -> u64 {
     let hash = xxh3_64_with_seed(cluster_id, origin.digest ^ origin.lsn);
     IDS_SKIPPED + hash % IDS_SPREAD

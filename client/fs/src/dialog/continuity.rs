@@ -82,17 +82,22 @@ impl Continuity {
     }
 
     fn may_lose(&self, seen: Record, history: &v1::HistoryAnswer) -> bool {
-        seen.is_promoted_in(history) || !self.keeps_inodes() && seen.is_replaced_in(history)
+        // The void records before the promotion of a mirror look like a promotion of the log (FOLD-Y6).
+        match seen.is_replaced_in(history) {
+            true => !self.keeps_inodes(),
+            false => seen.is_promoted_in(history),
+        }
     }
 
-    /// The check waits for a replica that lags, so requests that such a replica can answer go without it.
+    /// The check waits for a replica that lags, so requests that such a replica can answer go without it, unless they
+    /// may name an inode.
     fn is_needed_for(&self, op: &Op) -> bool {
         match (op, view_of(op)) {
             (Op::Mutate(_) | Op::Place(_), _) => true,
             (Op::OpenSession(_) | Op::KeepSession(_) | Op::CloseSession(_), _) => true,
             (_, Some(Wanted::Linearizable(_) | Wanted::Leased(_))) => true,
+            (_, Some(_)) if self.keeps_inodes() => true,
             (_, Some(Wanted::AtLeastLsn(_) | Wanted::BoundedUs(_))) => self.is_broken(),
-            (_, Some(Wanted::AtLsn(_))) => self.keeps_inodes(),
             _ => false,
         }
     }
@@ -188,5 +193,40 @@ impl Dialog {
         }
         self.newest.count_older();
         refusal
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Continuity, Record, v1};
+
+    #[test]
+    fn a_client_with_inodes_continues_only_after_a_promotion_of_the_log() {
+        let seen = Record {
+            log_time_us: 50,
+            lsn: 9,
+        };
+        let renewal = |former: &'static str, log_time_us| v1::Renewal {
+            from_lsn: 5,
+            log_time_us,
+            former_cluster_id: former.into(),
+            ..v1::Renewal::default()
+        };
+        let (plain, with_inodes) = (Continuity::default(), Continuity::default());
+        with_inodes.keep_inodes();
+        for (renewals, expected) in [
+            (vec![], [false, false]),
+            (vec![renewal("", 60)], [true, true]),
+            (vec![renewal("east", 40), renewal("", 60)], [true, true]),
+            (vec![renewal("east", 60)], [true, false]),
+            (vec![renewal("", 60), renewal("east", 70)], [true, false]),
+        ] {
+            let history = v1::HistoryAnswer {
+                renewals,
+                ..v1::HistoryAnswer::default()
+            };
+            let continues = [&plain, &with_inodes].map(|it| it.may_lose(seen, &history));
+            assert_eq!(continues, expected, "{:?}", history.renewals);
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! Keeps a mount up while its cluster changes its role. The mounts are soft, so no call of these tests hangs.
 use super::{address, follows, ok, pair, put};
 use crate::system::{System, lsn, skipped, until};
+use rustix::io::Errno;
 use std::fs::File;
 use std::io::Write;
 use std::path::PathBuf;
@@ -16,7 +17,7 @@ impl Mounted<'_> {
             return None;
         }
         std::fs::create_dir(system.path("mounted")).expect("made");
-        ok(system, "mount / mounted --soft --timeout 2s");
+        ok(system, "mount / mounted --soft --timeout 4s");
         Some(Mounted(system))
     }
 
@@ -31,6 +32,10 @@ impl Drop for Mounted<'_> {
     }
 }
 
+fn errno<T>(done: std::io::Result<T>) -> Option<Errno> {
+    Errno::from_io_error(&done.err()?)
+}
+
 /// FOLD-S6
 #[test]
 fn a_mount_stops_after_a_rewind_has_given_up_what_it_has_seen() {
@@ -41,7 +46,9 @@ fn a_mount_stops_after_a_rewind_has_given_up_what_it_has_seen() {
     ok(&west, "repl promote west --force -y");
     let given_up = lsn(&east.steps("mkdir /a; mkdir /b; mkdir /c"));
     let past = mounted.path(&format!(".at/{given_up}/first"));
-    assert!(mounted.path("c").is_dir() && past.is_file());
+    until("has the mount seen the records", || {
+        (mounted.path("c").is_dir() && past.is_file()).then_some(())
+    });
 
     ok(
         &east,
@@ -56,8 +63,17 @@ fn a_mount_stops_after_a_rewind_has_given_up_what_it_has_seen() {
     }
     follows(&east, last);
     for path in [mounted.path("second"), past] {
-        assert!(std::fs::read(&path).is_err(), "{}", path.display());
+        assert_eq!(
+            errno(std::fs::read(&path)),
+            Some(Errno::IO),
+            "{}",
+            path.display()
+        );
     }
+    drop(mounted);
+    ok(&east, "mount / mounted --read-only --soft");
+    let again = Mounted(&east);
+    assert!(again.path("second").is_file());
 }
 
 #[test]
@@ -74,10 +90,8 @@ fn a_mount_continues_after_an_exchange_but_stores_no_refused_bytes() {
         ok(to, &format!("repl promote {other} -y"));
         follows(from, put(to, other));
     };
-    let mut file = File::options()
-        .write(true)
-        .open(mounted.path("first"))
-        .expect("opened");
+    let open = || File::options().write(true).open(mounted.path("first")).ok();
+    let mut file = until("was it opened", open);
     // Safe mode keeps the bytes unsaved until the roles have changed.
     ok(&east, "safemode enter -y");
     file.write_all(b"stale").expect("written");
@@ -87,6 +101,6 @@ fn a_mount_continues_after_an_exchange_but_stores_no_refused_bytes() {
 
     let written = || std::fs::write(mounted.path("later"), "new").ok();
     until("has the mount continued", written);
-    assert!(file.sync_all().is_err());
+    assert_eq!(errno(file.sync_all()), Some(Errno::IO));
     assert!(ok(&east, "cat /first").starts_with("first"));
 }
