@@ -40,17 +40,13 @@ impl Connections {
         failure
     }
 
-    /// Returns the note that follows all other advice.
+    /// Returns the note that follows all other advice. The notes of a command with several clusters name them in addresses.
     pub(crate) fn note_of_cluster(&self) -> Option<String> {
-        Some(match self.asked()? {
-            Asked::One(flags) if self.has_peer.load(Ordering::Relaxed) => with_peer(&flags),
-            Asked::One(flags) => format!("add {flags} to the commands for this cluster"),
-            Asked::Several(names) => {
-                format!(
-                    "this command used the profiles {names}; check which cluster its advice is for"
-                )
-            }
-        })
+        match self.asked()? {
+            Asked::One(flags) if self.has_peer.load(Ordering::Relaxed) => Some(with_peer(&flags)),
+            Asked::One(flags) => Some(format!("add {flags} to the commands for this cluster")),
+            Asked::Several(_) => None,
+        }
     }
 
     fn asked(&self) -> Option<Asked> {

@@ -77,9 +77,12 @@ fn a_start_that_was_stopped_is_told() {
     system.ok(["dev", "down"]);
     let mut up = system.command(["dev", "up", "--timeout", "60s"]);
     let up = up.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
-    let up = up.expect("it runs");
+    let mut up = up.expect("it runs");
     let until = Instant::now() + Duration::from_secs(30);
-    while !system.ok(["dev", "down"]).contains("is stopped") {
+    // If `dev up` has failed for another reason, the assertions below show it.
+    while up.try_wait().expect("it is a child").is_none()
+        && !system.ok(["dev", "down"]).contains("is stopped")
+    {
         assert!(Instant::now() < until, "it does not start");
     }
     let ended = up.wait_with_output().expect("it ends");

@@ -1,10 +1,12 @@
 //! Keeps a mount up while its cluster changes its role. The mounts are soft, so no call of these tests hangs.
 use super::{address, follows, ok, pair, put};
+use crate::nodes::Serving;
 use crate::system::{System, lsn, skipped, until};
 use rustix::io::Errno;
 use std::fs::File;
-use std::io::Write;
-use std::path::PathBuf;
+use std::io::{BufRead, BufReader, Write};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 
 struct Mounted<'a>(&'a System);
 
@@ -29,6 +31,46 @@ impl Mounted<'_> {
 impl Drop for Mounted<'_> {
     fn drop(&mut self) {
         let _ = self.0.command(["umount", "--force", "mounted"]).output();
+    }
+}
+
+/// Writes at the first line of its input, and syncs at each further one.
+const WRITER: &str = r#"
+import errno, os, sys
+file = None
+for _ in sys.stdin:
+    try:
+        if file is None:
+            file = os.open(sys.argv[1], os.O_WRONLY)
+            os.write(file, b"stale")
+            print("written", flush=True)
+        else:
+            os.fsync(file)
+            print("synced", flush=True)
+    except OSError as error:
+        print(errno.errorcode[error.errno], flush=True)
+"#;
+
+/// Has unsaved bytes in a process of its own. Each child of this process would wait for them when it closes its copy of
+/// the descriptor.
+struct Writer(Serving);
+
+impl Writer {
+    fn start(path: &Path) -> Option<Writer> {
+        let mut command = Command::new("python3");
+        command.args(["-c", WRITER]).arg(path);
+        let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
+        let child = child
+            .inspect_err(|_| skipped("python3 is not installed"))
+            .ok()?;
+        Some(Writer(Serving(child)))
+    }
+
+    fn ask(&mut self) -> String {
+        let Writer(Serving(child)) = self;
+        writeln!(child.stdin.as_mut().expect("piped")).expect("it runs");
+        let mut lines = BufReader::new(child.stdout.as_mut().expect("piped")).lines();
+        lines.next().expect("it answers").expect("text")
     }
 }
 
@@ -90,17 +132,19 @@ fn a_mount_continues_after_an_exchange_but_stores_no_refused_bytes() {
         ok(to, &format!("repl promote {other} -y"));
         follows(from, put(to, other));
     };
-    let open = || File::options().write(true).open(mounted.path("first")).ok();
-    let mut file = until("was it opened", open);
     // Safe mode keeps the bytes unsaved until the roles have changed.
     ok(&east, "safemode enter -y");
-    file.write_all(b"stale").expect("written");
+    let Some(mut writer) = Writer::start(&mounted.path("first")) else {
+        return;
+    };
+    assert_eq!(writer.ask(), "written");
     exchange(&east, "east", &west, "west");
-    assert!(file.sync_all().is_err());
+    assert_ne!(writer.ask(), "synced");
     exchange(&west, "west", &east, "east");
 
-    let written = || std::fs::write(mounted.path("later"), "new").ok();
-    until("has the mount continued", written);
-    assert_eq!(errno(file.sync_all()), Some(Errno::IO));
+    until("has the mount continued", || {
+        std::fs::create_dir_all(mounted.path("later")).ok()
+    });
+    assert_eq!(writer.ask(), "EIO");
     assert!(ok(&east, "cat /first").starts_with("first"));
 }
