@@ -33,7 +33,7 @@ pub(crate) enum BucketMove {
 pub(crate) struct StoredBuckets {
     pub(crate) held: Arc<Buckets>,
     begun: Buckets,
-    /// The part of `begun` that the store will gain in this move.
+    /// The buckets that the store will gain in this move. A long queue makes them fewer.
     filling: Buckets,
     /// Their changes since the beginning, with their LSNs.
     queued: VecDeque<(u64, BucketChange)>,
