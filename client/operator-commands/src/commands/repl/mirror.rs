@@ -73,6 +73,12 @@ struct Peer {
 }
 
 impl Peer {
+    /// Returns whether its log has records of this cluster.
+    fn continues(&self, source: &v1::PeerCluster) -> bool {
+        let mut parts = self.lineage.parts.iter();
+        parts.any(|it| it.cluster_id == source.cluster_id)
+    }
+
     async fn open(call: &Call, source: &v1::PeerCluster) -> Outcome<Peer> {
         let config = call.connections.config(&Profile::default());
         let connector = dfs_rpc::peer_cluster::connector(&call.env, source)?;
@@ -134,6 +140,13 @@ impl CreateArgs {
             ..v1::Mirror::default()
         };
         Ok((mirror, peer))
+    }
+
+    /// Replaces `--bandwidth keep` by the limit of this mirror.
+    fn keep_limit_of(&mut self, mirror: &v1::Mirror) {
+        if self.bandwidth == Some(Bandwidth::Keep) {
+            self.bandwidth = Some(Bandwidth::BytesPerSecond(mirror.bytes_per_s));
+        }
     }
 
     /// A cluster that is no mirror yet has no limit to keep.
@@ -422,9 +435,7 @@ async fn change(
     present: &v1::Mirror,
     source: Option<v1::PeerCluster>,
 ) -> Outcome {
-    if args.bandwidth == Some(Bandwidth::Keep) {
-        args.bandwidth = Some(Bandwidth::BytesPerSecond(present.bytes_per_s));
-    }
+    args.keep_limit_of(present);
     let update = |mirror: &mut v1::Mirror| {
         (mirror.source, mirror.bytes_per_s) = (source.clone(), args.bytes_per_s());
         mirror.is_closed = false;
@@ -468,10 +479,9 @@ async fn confirm_source(
     peer: &Peer,
 ) -> Outcome {
     let present = mirror.source.clone().unwrap_or_default();
-    let mut parts = peer.lineage.parts.iter();
     if mirror.base.is_none()
         || call.options.dry_run
-        || parts.any(|it| it.cluster_id == present.cluster_id)
+        || peer.continues(&present)
         || Box::pin(peer.fs.pin(&v1::PinId::of_mirror(&mirror.name)))
             .await
             .is_ok()
@@ -487,16 +497,9 @@ async fn confirm_source(
 
 /// A promotion removes the pins of all mirrors. So a pin in a successor of the source belongs to another mirror.
 async fn warn_of_shared_pin(call: &Call, mirror: &v1::Mirror, peer: &Peer) {
-    let (present, pin) = (
-        mirror.source.clone().unwrap_or_default(),
-        v1::PinId::of_mirror(&mirror.name),
-    );
-    let is_successor = peer
-        .lineage
-        .parts
-        .iter()
-        .any(|it| it.cluster_id == present.cluster_id);
-    if is_successor && Box::pin(peer.fs.pin(&pin)).await.is_ok() {
+    let present = mirror.source.clone().unwrap_or_default();
+    let pin = v1::PinId::of_mirror(&mirror.name);
+    if peer.continues(&present) && Box::pin(peer.fs.pin(&pin)).await.is_ok() {
         call.messages.warning(&format!(
             "warning: the new source has the pin {pin} already. If another mirror uses it, the source notices only the faster \
              one, and the other may have to catch up from a snapshot\n  \

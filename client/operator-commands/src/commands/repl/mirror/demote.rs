@@ -1,7 +1,7 @@
 //! `dfsctl repl demote`: ends the log of a source when its mirror has all of it, and makes the source a mirror.
 use super::{
-    ASK_EVERY, Bandwidth, CreateArgs, Peer, begin, check_formats, check_ordinary,
-    confirm_copy_in_clear, history, unusable,
+    ASK_EVERY, CreateArgs, Peer, begin, check_formats, check_ordinary, confirm_copy_in_clear,
+    history, unusable,
 };
 use crate::status::mirror::{knows_damage, lack_of_units, report};
 use dfs_cli::call::Call;
@@ -42,10 +42,8 @@ pub(crate) async fn run(call: &Call, mut args: CreateArgs) -> Outcome {
         .lsn;
     let successor = peer.mirror.clone().unwrap_or_default();
     let name = &successor.name;
-    if args.bandwidth == Some(Bandwidth::Keep) {
-        args.bandwidth = Some(Bandwidth::BytesPerSecond(successor.bytes_per_s));
-        mirror.bytes_per_s = successor.bytes_per_s;
-    }
+    args.keep_limit_of(&successor);
+    mirror.bytes_per_s = args.bytes_per_s();
     Box::pin(note_obstacles(call, &own, &peer, &successor, &args)).await?;
     if call.options.dry_run {
         return args.report(call, "MirrorDemoted", has_lsn, "");
