@@ -27,6 +27,15 @@ pub(crate) fn archived(system: &System, lsn: u64) {
     });
 }
 
+/// Returns the pack of the first backup in `./archive` that has this text.
+pub(crate) fn pack_with(system: &System, text: &str) -> std::path::PathBuf {
+    let packs = std::fs::read_dir(system.path("archive/packs/00000001")).expect("listed");
+    let mut packs = packs.map(|entry| entry.expect("read").path());
+    let has_text = |bytes: Vec<u8>| bytes.windows(text.len()).any(|it| it == text.as_bytes());
+    let pack = packs.find(|path| has_text(std::fs::read(path).expect("read")));
+    pack.expect("a pack")
+}
+
 fn fill(system: &System) -> u64 {
     system.write("demo/large", "large".repeat(30_000));
     system.write("demo/in/small", "small");
@@ -356,11 +365,7 @@ fn a_restored_branch_cannot_be_used_until_it_is_whole() {
     ok(&system, "xattr set / user.later=yes");
 
     // The restore stops at the damaged file.
-    let packs = std::fs::read_dir(system.path("archive/packs/00000001")).expect("listed");
-    let mut packs = packs.map(|entry| entry.expect("read").path());
-    let has_file = |bytes: Vec<u8>| bytes.windows(10).any(|it| it == b"largelarge");
-    let pack = packs.find(|path| has_file(std::fs::read(path).expect("read")));
-    let pack = pack.expect("a pack");
+    let pack = pack_with(&system, "largelarge");
     std::fs::rename(&pack, system.path("away")).expect("moved");
     let restore = "backup restore ./archive --branch before";
     assert_eq!(system.run(restore.split(' ')).code, 8);

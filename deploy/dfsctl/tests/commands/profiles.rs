@@ -438,7 +438,8 @@ fn advice_says_how_to_reach_a_cluster_that_is_not_the_current_one() {
 
     let said = system.refused(11, "--profile two repl promote west".split(' '));
     assert!(
-        said.contains("you asked the cluster of --profile two;")
+        said.contains("dfsctl ")
+            && said.contains("you asked the cluster of --profile two;")
             && !said.contains("for this cluster"),
         "{said}"
     );

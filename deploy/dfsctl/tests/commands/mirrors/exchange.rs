@@ -1,5 +1,6 @@
 //! Tests what a promotion, a demotion and a rewind keep, and what they warn of.
 use super::{address, follows, mirror, ok, pair, put};
+use crate::backups::pack_with;
 use crate::system::{System, lsn};
 
 /// Runs a command that must succeed, and returns its messages.
@@ -108,11 +109,7 @@ fn a_rewind_passes_an_unfinished_branch_and_warns_of_a_copy_in_clear() {
 
     // The restore stops at the file that the archive has lost.
     east.steps("backup create ./archive; rm /first");
-    let packs = std::fs::read_dir(east.path("archive/packs/00000001")).expect("listed");
-    let mut packs = packs.map(|entry| entry.expect("read").path());
-    let has_file = |bytes: Vec<u8>| bytes.windows(10).any(|it| it == b"firstfirst");
-    let pack = packs.find(|path| has_file(std::fs::read(path).expect("read")));
-    std::fs::remove_file(pack.expect("a pack")).expect("removed");
+    std::fs::remove_file(pack_with(&east, "firstfirst")).expect("removed");
     let restore = east.run("backup restore ./archive --branch before".split(' '));
     assert_eq!(restore.code, 8, "{}", restore.stderr);
 
