@@ -108,7 +108,7 @@ impl Assembling {
         let shard = extents.index.only_shard(id);
         // Decoded bytes may be left of an extent that was deleted since, or whose copy here is damaged.
         let source = shard.unwrap_or_else(|| extents.index.resolve(id.whole()));
-        extents.index.find(source)?;
+        let copy = extents.index.find(source)?;
         let mut turn = None;
         let decoding = async {
             turn = Some(self.turns.take(&what).await?);
@@ -120,7 +120,7 @@ impl Assembling {
             let whole = self.env.blocking(move || decompress(&stored)).await;
             whole.map_err(|why| Refusal::new(Code::Corrupt, &what, why))
         };
-        let whole = self.decoded.get(id.extent(), decoding).await?;
+        let whole = self.decoded.get((id.extent(), copy), decoding).await?;
         let turn = match turn {
             Some(turn) => turn,
             None => self.turns.take(&what).await?,

@@ -9,10 +9,15 @@ use dfs_wire::{Refusal, v1};
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
+use crate::extents::index::Entry;
+
 /// The bytes that are kept: at least four extents.
 const KEPT_BYTES: usize = 32 << 20;
 
-/// The decoded bytes of extents, the one that was used last at the end. Extents never change, so no entry gets old.
+/// An extent, and its copy on this unit. The id alone is not enough, because a mirror gives it to other bytes (MIRROR-M9).
+type Source = (v1::ExtentId, Entry);
+
+/// The decoded bytes of extents, the one that was used last at the end.
 #[derive(Default)]
 pub(crate) struct Decoded {
     kept: Mutex<VecDeque<Kept>>,
@@ -20,7 +25,7 @@ pub(crate) struct Decoded {
 
 #[derive(Clone)]
 struct Kept {
-    extent: v1::ExtentId,
+    source: Source,
     /// Empty while the first request decodes the extent.
     bytes: Arc<OnceCell<Bytes>>,
 }
@@ -36,22 +41,22 @@ impl Decoded {
     /// same extent, waits for its result, and tries it only if the other one has failed.
     pub(crate) async fn get(
         &self,
-        extent: v1::ExtentId,
+        source: Source,
         decoding: impl Future<Output = Result<Bytes, Refusal>>,
     ) -> Result<Bytes, Refusal> {
-        let bytes = self.entry(extent);
+        let bytes = self.entry(source);
         let decoded = bytes.get_or_try_init(|| decoding).await.cloned();
         drop(bytes);
         self.shrink();
         decoded
     }
 
-    fn entry(&self, extent: v1::ExtentId) -> Arc<OnceCell<Bytes>> {
+    fn entry(&self, source: Source) -> Arc<OnceCell<Bytes>> {
         let mut kept = self.kept.lock();
-        let found = kept.iter().position(|it| it.extent == extent);
+        let found = kept.iter().position(|it| it.source == source);
         let entry = found.and_then(|at| kept.remove(at));
         let entry = entry.unwrap_or_else(|| Kept {
-            extent,
+            source,
             bytes: Arc::default(),
         });
         let bytes = entry.bytes.clone();
@@ -81,11 +86,9 @@ mod tests {
 
     use super::*;
 
-    const fn id(counter: u64) -> v1::ExtentId {
-        v1::ExtentId {
-            session: 1,
-            counter,
-        }
+    fn id(counter: u64) -> Source {
+        let session = 1;
+        (v1::ExtentId { session, counter }, Entry::default())
     }
 
     #[tokio::test]
@@ -126,7 +129,7 @@ mod tests {
             .kept
             .lock()
             .iter()
-            .map(|it| it.extent.counter)
+            .map(|it| it.source.0.counter)
             .collect();
         assert_eq!(kept, [3, 4, 1, 5]);
     }

@@ -96,6 +96,7 @@ const REAPED_KEPT: usize = 1 << 16;
 
 /// An entry takes 24 bytes. With its id and the unused part of the table, each extent takes about 100.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(test, derive(Default))]
 pub(crate) struct Entry {
     pub(crate) file_no: u32,
     /// The offset in units of `ALIGN_BYTES`.
@@ -335,6 +336,7 @@ impl Index {
     /// Adds an extent that is durable.
     pub(crate) fn insert(&self, id: Id, entry: Entry) {
         self.change(id, |known| {
+            known.are_reaped.remove(&id.whole()); // MIRROR-M9: the id is used again
             known.unreadable.remove(&id);
             known.doubts.forget(id);
             known.met_by_scrub.left.remove(&id);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use dfs_env::sim::SimWorld;
+use dfs_extents::compression::compress;
 use dfs_rpc::caller::Caller;
 use dfs_rpc::roles::LogUnit;
 use dfs_wire::frame::crc32c;
@@ -46,9 +47,13 @@ async fn store(trio: &Trio, (counter, group): Key, data: &Bytes) {
 }
 
 async fn load(trio: &Trio, counter: u64) -> Result<Bytes, Refusal> {
+    load_by(trio, extent(counter)).await
+}
+
+async fn load_by(trio: &Trio, extent: Option<v1::ExtentId>) -> Result<Bytes, Refusal> {
     let request = v1::LoadRequest {
         unit_id: 1,
-        extent: extent(counter),
+        extent,
         ..v1::LoadRequest::default()
     };
     let (mut parts, mut all) = (trio.role(1).load(Caller::own(), request).await?, Vec::new());
@@ -199,6 +204,34 @@ fn a_deleted_extent_is_neither_missing_nor_damaged() {
             Code::Absent
         );
         assert_eq!(trio.status(1).await.damaged_extents, 0);
+    });
+}
+
+/// MIRROR-M9: a cluster that becomes a mirror stores the extents of its source under ids that it has used itself.
+#[test]
+fn an_id_that_is_used_again_keeps_nothing_of_its_former_extent() {
+    run(72, |world| async move {
+        let trio = Trio::new(&world, small).await;
+        let compressed = v1::ExtentRef {
+            extent: extent(1),
+            codec: v1::Codec::Zstd as i32,
+            ..v1::ExtentRef::default()
+        };
+        let decompressed = compressed.for_client(0).extent;
+        for byte in [1, 2] {
+            delete(&trio, &[(1, 4)]).await.expect("deleted");
+            let content = Bytes::from(vec![byte; 90_000]);
+            let stored = compress(v1::Codec::Zstd, std::slice::from_ref(&content));
+            store(&trio, (1, 4), &stored.expect("compressed")).await;
+            let loaded = load_by(&trio, decompressed).await.expect("stored");
+            assert!(loaded == content, "extent {byte} begins with {}", loaded[0]);
+        }
+        // Only this copy is deleted, so a reader must ask another unit.
+        let judged = (list(&trio, 5).await, 5);
+        let moved = delete_judged(&trio, &[(1, 4)], judged).await;
+        moved.expect("deleted");
+        let gone = load(&trio, 1).await.expect_err("deleted");
+        assert_eq!(gone.code(), Code::Absent);
     });
 }
 
