@@ -58,7 +58,7 @@ impl ShardLoop {
                 self.gave_up = true;
                 hub.suspect_state(suspect);
             }
-            Action::Proved => hub.proved(),
+            Action::Proved => hub.end_suspicion(),
             Action::Trace(id, step) => self.traces.step(id, step, self.heard),
             Action::Say(note) => notes::write(note),
             Action::Begin(task) => self.begin(task),

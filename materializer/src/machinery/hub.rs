@@ -265,8 +265,8 @@ impl RoleHub {
         })
     }
 
-    /// Notes that the new state, which replaces a wrong one, agrees with that of the other replicas.
-    pub(crate) fn proved(&self) {
+    /// Notes that the new state, which replaces a wrong one, has nothing more to prove.
+    pub(crate) fn end_suspicion(&self) {
         let was_suspect = self.suspect.lock().take().is_some();
         if let (true, Some(dir)) = (was_suspect, self.dir.clone()) {
             let env = self.env.clone();

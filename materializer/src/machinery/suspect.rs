@@ -4,6 +4,8 @@ use std::fs::File;
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
+use dfs_wire::v1;
+
 use super::kept_stores;
 use crate::shard::Suspect;
 
@@ -18,6 +20,15 @@ impl Suspect {
     /// so no snapshot is used.
     pub(crate) fn snapshot_max(&self) -> u64 {
         if self.attempt > 1 { 0 } else { self.agreed_lsn }
+    }
+
+    /// Returns whether the cluster has got a restored state since, because it was a mirror. All replicas agree on that
+    /// state (FOLD-Y3), and no earlier snapshot is left.
+    pub(crate) fn predates(&self, renewals: &[v1::Renewal]) -> bool {
+        let mut restores = renewals
+            .iter()
+            .filter(|it| !it.former_cluster_id.is_empty());
+        self.lsn > 0 && restores.any(|restore| restore.from_lsn > self.lsn)
     }
 
     fn encode(&self) -> String {

@@ -43,6 +43,12 @@ pub(crate) async fn bootstrap(hub: &Arc<RoleHub>, view: &Arc<dyn View>) -> Resul
     if !history.snapshots.is_empty() {
         hub.begin_from(u64::MAX).await?; // if the role ends now, this is not its own state
     }
+    if hub
+        .suspect()
+        .is_some_and(|it| it.predates(&history.renewals))
+    {
+        hub.end_suspicion();
+    }
     let suspect = hub.suspect();
     let lsn_max = suspect.map_or(u64::MAX, |suspect| suspect.snapshot_max());
     let target = Target { view, share: None };

@@ -1,5 +1,5 @@
 //! Tests what a mirror reports about its materializers and shards.
-use super::{address, follows, ok, pair, put};
+use super::{address, assert_has, follows, ok, pair, put};
 use crate::system::{System, lsn, until};
 
 /// The sequencer's figure also decides about the alert `DfsReplicaLag`.
@@ -49,4 +49,18 @@ fn a_pause_of_scrubs_ends_when_a_cluster_becomes_a_mirror() {
     for verb in ["get", "wait"] {
         assert_eq!(mirror.json(&format!("safemode {verb}"))["on"], false);
     }
+}
+
+/// FOLD-X4b: the mark forbids all snapshots of the former log, and the promoted cluster has no other beginning.
+#[test]
+fn a_wrong_state_from_before_the_mirror_does_not_stop_its_promotion() {
+    let (source, mirror) = pair();
+    source.steps("dev down");
+    mirror.steps("dev down");
+    mirror.write("dev/materializer-1/odd", "1 0 0 1\n");
+    mirror.steps("dev up; repl promote west");
+    assert_has(&mirror, "first");
+    until("was the mark removed", || {
+        (!mirror.path("dev/materializer-1/odd").exists()).then_some(())
+    });
 }
