@@ -36,7 +36,7 @@
 //! - `reaping.rs`: removes garbage from the state; `agreement.rs`: up to which LSN the replicas have the same state
 //! - `settling.rs`: lets replicas that differ on an idle log compare their digests
 //! - `checkpoints.rs`: signs the log; `checkpoint_key.rs`: finds the private key for that
-//! - `pins.rs`: carries out schedules, and compares pins with their budgets
+//! - `pins.rs`: carries out schedules, and compares pins with their budgets; `pins/measured.rs`: says when to measure again
 //! - `trim_pins.rs`: keeps the log for range pins, and from the floor on
 //! - `archives.rs`: serves the archivers of the process, and shows their reports
 //! - `promoted_log.rs`: replaces a state that was folded before the log was promoted

@@ -1,5 +1,7 @@
 //! The primary's work for pins: it carries out schedules (FOLD-K6), compares range pins with their budgets and point pins
 //! with the free space (FOLD-K5), and lets the trim of the log follow range pins (FOLD-K4).
+mod measured;
+
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,6 +12,7 @@ use dfs_wire::v1::NamedPinKind;
 use dfs_wire::{Refusal, v1};
 use tokio::time::Instant;
 
+use self::measured::Measured;
 use super::hub::RoleHub;
 use super::inventory::is_control_primary;
 use super::open::view_failed;
@@ -115,12 +118,12 @@ async fn trim(hub: &RoleHub) {
 }
 
 async fn budgets(hub: &RoleHub) {
-    let mut next_search = hub.env.now();
+    let mut last = None;
     loop {
         if !next_turn(hub).await {
-            next_search = hub.env.now();
+            last = None;
         }
-        note_delay(compare_budgets(hub, &mut next_search).await);
+        note_delay(compare_budgets(hub, &mut last).await);
     }
 }
 
@@ -155,21 +158,33 @@ enum Searched {
     BucketAway,
 }
 
-async fn compare_budgets(hub: &RoleHub, next_search: &mut Instant) -> Result<(), Refusal> {
+async fn compare_budgets(hub: &RoleHub, last: &mut Option<Measured>) -> Result<(), Refusal> {
     let read = look(hub, |read| Ok((read::range_pins(read), bounds(read)?)));
     let (reports, bounds) = read.await?;
     let mut reports = reports?;
-    let (begun, mut searched) = (hub.env.now(), Searched::Earlier);
+    let mut searched = Searched::Earlier;
     let mut bytes = BTreeMap::clone(&hub.reports.pinned_bytes.load());
-    if !bounds.behind(&reports).is_empty() && begun >= *next_search {
-        searched = Searched::BucketAway;
-        if let Some(found) = unless_away(search(hub, read::space).await)? {
-            let now = hub.env.now();
-            *next_search = now + Rest::SEARCH.after(now - begun);
+    let is_due = last
+        .as_ref()
+        .is_none_or(|it| it.is_outdated(hub.env.now(), &reports));
+    if !bounds.behind(&reports).is_empty() && is_due {
+        // A pin that crawls is judged by the second search, because it must not escape its budget.
+        for _ in 0..2 {
+            let begun = hub.env.now();
+            let found = unless_away(search(hub, read::space).await)?;
+            let measured = Measured::new(begun, hub.env.now(), &reports);
+            // A search may take minutes, and a pin that has caught up in this time must not be dropped.
+            reports = look(hub, |read| Ok(read::range_pins(read))).await??;
+            let Some(found) = found else {
+                searched = Searched::BucketAway;
+                break;
+            };
             (bytes, searched) = (found, Searched::Now);
+            add_file_bytes(&bytes, &mut reports);
+            if !last.insert(measured).may_be_too_high(&reports) {
+                break;
+            }
         }
-        // A search may take minutes, and a pin that has caught up in this time must not be dropped.
-        reports = look(hub, |read| Ok(read::range_pins(read))).await??;
     }
     let behind = bounds.behind(&reports);
     bytes.retain(|pin, _| behind.contains(pin));
