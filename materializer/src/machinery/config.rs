@@ -29,11 +29,11 @@ pub(crate) const PLANS_PER_TURN: usize = 256;
 pub(crate) const PLANNING_MAX: Duration = Duration::from_millis(4);
 /// The maximum number of commands that wait for the shard loop. Each of its own tasks sends only a few at a time.
 pub(crate) const COMMANDS_MAX: usize = 1024;
-/// The maximum number of bytes in one message of answers. This is well below the limit for messages.
-pub(crate) const ANSWER_BYTES_MAX: usize = 4 << 20;
-/// If a client has not read this many bytes of answers from its stream, no more of its reads are answered. This is
-/// the size of four messages.
-pub(crate) const HELD_BYTES_MAX: usize = 4 * ANSWER_BYTES_MAX;
+/// The maximum number of bytes in one message of answers. Another materializer gives up on a stream that is silent
+/// for 1.5 s, and the messages of several streams may share a link of 50 Mbit/s.
+pub(crate) const ANSWER_BYTES_MAX: usize = 1 << 20;
+/// If a client has not read this many bytes of answers from its stream, no more of its reads are answered.
+pub(crate) const HELD_BYTES_MAX: usize = 16 << 20;
 /// The maximum number of streams of the feed and of caches. Each has a task, and a few messages in memory.
 pub(crate) const PUSHED_STREAMS_MAX: usize = 4096;
 /// The maximum number of answers in one message.
