@@ -89,7 +89,9 @@ impl CertificateFiles {
     }
 
     pub(super) fn read_ca(&self) -> Result<String, Refusal> {
-        read(&self.ca)
+        let ca = read(&self.ca)?;
+        roots(&ca).map_err(|refusal| refusal.naming(format!("the CA in {}", self.ca.display())))?;
+        Ok(ca)
     }
 
     pub(super) fn read_own(&self) -> Result<Option<String>, Refusal> {

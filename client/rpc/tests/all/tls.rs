@@ -147,21 +147,25 @@ async fn a_member_joins_and_renews_while_its_connections_stay_open() {
     assert!(second.asked_by(&first.connector).await.is_ok());
 }
 
+fn copy_without(member: &Member, lost: &[&str]) -> tempfile::TempDir {
+    let dir = tempfile::tempdir().expect("a directory");
+    std::fs::create_dir(dir.path().join("security")).expect("made");
+    let files = member.directory().own_files().into_iter();
+    for file in files.filter(|it| !lost.iter().any(|name| it.ends_with(name))) {
+        let name = file.strip_prefix(member.dir.path()).expect("it is there");
+        std::fs::copy(&file, dir.path().join(name)).expect("copied");
+    }
+    dir
+}
+
 #[tokio::test]
 async fn a_lost_secret_is_fetched_and_never_made_again() {
     let first = founder().await;
     let second = first.joined_by(first.token()).await.expect("it joins");
-    let without_secret = async |member: &Member, sequencers| {
-        let dir = tempfile::tempdir().expect("a directory");
-        std::fs::create_dir(dir.path().join("security")).expect("made");
-        let files = member.directory().own_files().into_iter();
-        for file in files.filter(|it| !it.ends_with("secret")) {
-            let name = file.strip_prefix(member.dir.path()).expect("it is there");
-            std::fs::copy(&file, dir.path().join(name)).expect("copied");
-        }
-        start_in(dir, KeyringConfig::default(), sequencers)
-            .await
-            .expect("it starts")
+    let without = async |member: &Member, lost: &[&str], sequencers| {
+        let dir = copy_without(member, lost);
+        let started = start_in(dir, KeyringConfig::default(), sequencers).await;
+        started.expect("it starts")
     };
     let asked = async |member: &Member| member.asked_by(&first.connector).await.expect("connected");
     let right = asked(&first)
@@ -172,7 +176,7 @@ async fn a_lost_secret_is_fetched_and_never_made_again() {
         .secret_fingerprint;
     assert!(!right.is_empty());
 
-    let member = without_secret(&second, vec![first.address.clone()]).await;
+    let member = without(&second, &["secret"], vec![first.address.clone()]).await;
     let (service, env) = (asked(&member).await, Env::real());
     let fetched =
         async { while service.state().await.expect("shown").secret_fingerprint != right {} };
@@ -181,15 +185,26 @@ async fn a_lost_secret_is_fetched_and_never_made_again() {
         .expect("it is fetched");
     assert!(member.dir.path().join("security/secret").is_file());
 
-    let issuer = without_secret(&first, Vec::new()).await;
-    assert!(
-        !asked(&issuer)
-            .await
-            .rotate()
-            .await
-            .expect("renewed")
-            .has_secret
-    );
+    for lost in [&["secret"][..], &["secret", "member.pem"]] {
+        let issuer = without(&first, lost, Vec::new()).await;
+        let state = asked(&issuer).await.rotate().await.expect("renewed");
+        assert!(!state.has_secret, "{lost:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_missing_or_damaged_ca_is_named_by_its_path() {
+    let first = founder().await;
+    for text in [None, Some("no certificate")] {
+        let dir = copy_without(&first, &["ca.pem"]);
+        let path = dir.path().join("security/ca.pem");
+        if let Some(text) = text {
+            std::fs::write(&path, text).expect("written");
+        }
+        let started = start_in(dir, KeyringConfig::default(), Vec::new()).await;
+        let said = started.err().expect("refused").to_string();
+        assert!(said.contains(&path.display().to_string()), "{said}");
+    }
 }
 
 #[tokio::test]

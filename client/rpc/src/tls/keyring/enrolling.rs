@@ -52,6 +52,7 @@ impl Keyring {
         if signs && !is_valid {
             self.sign_own(stored).await
         } else if has_joined {
+            self.on_disk(|it| it.files().read_ca()).await?; // it names the file
             self.adopt(stored).await // it says why, if the certificate has expired
         } else if !self.config.needs_tls {
             Ok(())
@@ -65,13 +66,13 @@ impl Keyring {
         }
     }
 
-    /// Signs a new certificate for this process. Creates the CA first if it is missing, and the secret with the first
-    /// certificate. A lost secret is not replaced, because other members may still have it.
+    /// Signs a new certificate for this process. Creates the CA first if it is missing, and the secret with it.
+    /// A lost secret is not replaced, because other members may still have it.
     pub(super) async fn sign_own(&self, held: Held) -> Result<(), Refusal> {
         let validity = self.validity(self.config.lifetime);
-        let authority = match held.authority() {
-            Some(authority) => authority,
-            None => Authority::create(validity.now_us)?,
+        let (authority, new_secret) = match held.authority() {
+            Some(authority) => (authority, None),
+            None => (Authority::create(validity.now_us)?, Some(Secret::random())),
         };
         let request = SigningRequest::new()?;
         let certificate = authority.sign(request.der(), &Holder::Member, validity)?;
@@ -79,9 +80,7 @@ impl Keyring {
             own: own_text(&certificate, &authority.certificate, &request),
             ca: authority.certificate,
             ca_key: authority.key,
-            secret: held
-                .secret
-                .or_else(|| held.own.is_empty().then(Secret::random)),
+            secret: held.secret.or(new_secret),
         };
         self.adopt(held).await
     }
