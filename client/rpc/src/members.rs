@@ -24,6 +24,8 @@ pub struct Heard {
     pub members: watch::Receiver<Arc<v1::Members>>,
     /// True while a sequencer that leads receives the beats.
     pub is_led: watch::Receiver<bool>,
+    /// The reason why the last stream of beats has ended, or could not begin.
+    pub ended: watch::Receiver<Option<Refusal>>,
 }
 
 struct Hearing {
@@ -44,16 +46,20 @@ pub fn keep_alive(
         is_led: watch::Sender::default(),
         gate,
     };
+    let ended = watch::Sender::default();
     let heard = Heard {
+        ended: ended.subscribe(),
         members: hearing.members.subscribe(),
         is_led: hearing.is_led.subscribe(),
     };
     let own = env.clone();
     let task = env.spawn("keep-alive", async move {
         loop {
-            if let Err(refusal) = converse(&own, &*connector, &source, &hearing).await {
+            let outcome = converse(&own, &*connector, &source, &hearing).await;
+            if let Err(refusal) = &outcome {
                 tracing::debug!(%refusal, "keep-alive broke; trying again");
             }
+            ended.send_replace(outcome.err());
             hearing.is_led.send_if_modified(std::mem::take);
             own.sleep(RETRY_EVERY).await;
         }

@@ -118,7 +118,7 @@ impl RoleSet {
             let gate = place.shared.read().gate.clone();
             keep_alive(&place.env, place.connector.clone(), source, gate)
         };
-        let watching = led::tell(place.env.clone(), heard.is_led.clone());
+        let watching = led::tell(place.env.clone(), heard.clone());
         tasks.extend([beating, place.env.spawn("led", watching)]);
         tasks.extend(units.supervise(&place.env));
         if place.config.runs(RoleName::Materializer) {

@@ -80,12 +80,25 @@ fn admit(seen: &Seen, beat: &v1::Beat) -> Result<(), Refusal> {
     if member.is_some_and(|member| member.incarnation == beat.incarnation) {
         return seen.order.admit_build(beat.node_id, beat.format);
     }
+    let (why, advice) = match member {
+        Some(member) if member.removed => (
+            "it was removed from the cluster".to_owned(),
+            "Stop this process",
+        ),
+        Some(member) => (
+            format!(
+                "a process at {} has started as this node since",
+                member.address
+            ),
+            "Two processes use copies of one data directory. Stop both, and start only one again",
+        ),
+        None => (
+            "it has not registered since its last start".to_owned(),
+            "Restart this process",
+        ),
+    };
     let what = format!("node {}", beat.node_id);
-    Err(Refusal::new(
-        Code::Mismatch,
-        what,
-        "it has not registered since its last start",
-    ))
+    Err(Refusal::new(Code::Mismatch, what, why).advice(advice))
 }
 
 fn heard(board: &Board, seen: &mut Seen, beat: v1::Beat, stream: u64) {
