@@ -86,6 +86,9 @@ Examples:
 Log units: drain the unit first, unless it is away and has no data. A unit that will never come back is \
             removed with --lost: other units then copy the data that it had.
 
+Materializers: if one has the only running copy of some slices or buckets, the command first takes a snapshot \
+            of the state. The others compute that part from it.
+
 The command refuses to remove the last copy of any data, and shows what would be lost and its name. Only \
             --give-up with this name removes the member nevertheless. dfsctl node restore brings back a log \
             unit that was removed too early.

@@ -258,6 +258,12 @@ impl<'a> Slices<'a> {
         stored.filter(|place| holders(*place) == others).count()
     }
 
+    /// Returns whether a node runs, and has a slice that no other running materializer has.
+    pub(crate) fn runs_alone(&self, node_id: u64) -> bool {
+        let runs = self.count(|it| it.member.node_id == node_id && it.runs()) > 0;
+        runs && self.shared_with(node_id, 0) > 0
+    }
+
     /// Counts the slices of which a node may have the last copy. A node that is away may have any slice, because the map
     /// soon gives its share to others (FOLD-D6).
     pub(crate) fn last_copies(&self, node_id: u64) -> usize {

@@ -117,11 +117,21 @@ impl Host {
 
     /// Returns the id of the unit that answers at the address of this process.
     pub(crate) fn unit(&self, name: &str) -> String {
+        format!("unit/{}", self.member("units", name)["unit_id"])
+    }
+
+    pub(crate) fn materializer(&self, name: &str) -> String {
+        format!(
+            "materializer/{}",
+            self.member("materializers", name)["node_id"]
+        )
+    }
+
+    fn member(&self, list: &str, name: &str) -> Value {
         let (status, address) = (self.status(), &self.addresses[name]);
-        let units = status["units"].as_array().expect("units").iter();
-        let mut own = units.filter(|unit| unit["address"] == *address.as_str());
-        let own = own.next().expect("it is registered");
-        format!("unit/{}", own["unit_id"])
+        let mut members = status[list].as_array().expect("a list").iter();
+        let own = members.find(|it| it["address"] == *address.as_str());
+        own.expect("it is registered").clone()
     }
 
     /// Returns the advice of the problem whose text contains `what`.

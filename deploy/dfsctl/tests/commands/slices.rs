@@ -1,6 +1,6 @@
 //! Tests slices, and buckets of the block map, with three materializers in separate processes.
 use crate::host::{Host, problem};
-use crate::system::{System, assert_equal_trees, until};
+use crate::system::{System, assert_equal_trees, lsn, until};
 use serde_json::Value;
 
 const NAMES: [&str; 3] = ["one", "two", "three"];
@@ -212,4 +212,29 @@ fn a_shard_has_its_new_primary_when_its_move_returns() {
         }
         (moves >= 6).then_some(())
     });
+}
+
+/// Nobody has read the last snapshot, so it may be damaged.
+#[test]
+fn the_last_holder_of_slices_is_removed_only_after_a_new_snapshot() {
+    let mut host = divided();
+    host.system.steps("shard copies 1 --wait --deadline 1m");
+    let last = host.materializer("three");
+    let before = lsn(&host.system.steps("mkdir /before"));
+    host.system.ok(["node", "remove", &last]);
+    let usage = host.system.json("log usage");
+    let newest = usage["snapshots"].as_array().and_then(|all| all.last());
+    assert!(
+        newest.expect("one")["lsn"].as_u64() >= Some(before),
+        "{usage}"
+    );
+    until("the removed process names the cause", || {
+        let logged = std::fs::read_to_string(host.system.path("three.log")).ok()?;
+        logged
+            .contains("it was removed from the cluster")
+            .then_some(())
+    });
+    host.stop(&["three"]);
+    host.system.steps("shard copies --wait --deadline 1m");
+    read_all(&host, "without-it");
 }

@@ -271,6 +271,7 @@ async fn check_loss(group: &Group<'_>, name: &Named, args: &Args) -> Outcome<v1:
         }
     };
     let Some(risk) = irreplaceable(&seen, id) else {
+        Box::pin(save_last_slices(call, &seen, id, args)).await?;
         for note in last_slices(&seen, name, id) {
             call.messages.note(&note);
         }
@@ -313,6 +314,35 @@ fn explain(risk: Irreplaceable) -> (String, String) {
             (why, advice)
         }
     }
+}
+
+/// Takes a snapshot of the state while the last holder of a slice or a bucket still runs. Others compute its part from the
+/// newest snapshot, and an older one may have damage that nobody has found yet.
+async fn save_last_slices(call: &Call, seen: &Seen, id: u64, args: &Args) -> Outcome {
+    if !Slices::all(seen).any(|it| it.runs_alone(id)) {
+        return Ok(());
+    }
+    let (state, does) = (state_name(), "a snapshot of the state first");
+    if call.options.dry_run {
+        call.messages.note(&format!("would take {does}"));
+        return Ok(());
+    }
+    if args.give_up.as_ref() == Some(&state) {
+        return Ok(());
+    }
+    call.messages.note(&format!("taking {does}"));
+    let fs = call.connections.cluster().await?.fs;
+    let Err(refusal) = Box::pin(fs.snapshot_at_least(seen.last_lsn())).await else {
+        return Ok(());
+    };
+    let what = format!("cannot remove materializer/{id}");
+    let why = format!(
+        "it has the only running copy of a part of the state, and no snapshot can be taken: {refusal}"
+    );
+    let advice = format!(
+        "Fix what dfsctl status shows, or give a large state a longer --timeout. To rely on the last snapshot instead, add --give-up {state}"
+    );
+    Err(Failure::new(Exit::State, what, why, advice))
 }
 
 /// Warns of slices and buckets that too few other materializers store. They are not lost, because the log has them (FOLD-D5).
