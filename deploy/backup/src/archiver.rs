@@ -444,7 +444,7 @@ impl Archiver {
     async fn prune(&self) -> Result<bool, Refusal> {
         // While damage is known, or an operator looks for a fault, an older backup may be the only sound one.
         let check = last_check(&self.archive).await?;
-        let is_in_safe_mode = self.is_in_safe_mode().await?;
+        let mut is_in_safe_mode = self.is_in_safe_mode().await?;
         let may_delete = !is_in_safe_mode && check.is_none_or(|it| it.damage.is_empty());
         let keep = if may_delete {
             self.schedule.keep
@@ -453,7 +453,13 @@ impl Archiver {
         };
         let mut prune = Prune::plan(&self.archive, Surplus::Beyond(keep)).await?;
         if may_delete {
-            Box::pin(self.run_prune(&mut prune)).await?;
+            Box::pin(self.check_kept(&prune)).await?;
+            is_in_safe_mode = self.is_in_safe_mode().await?; // the check reads the indexes of all backups
+            if is_in_safe_mode {
+                prune.deleted.clear();
+            } else {
+                Box::pin(prune.run_after_check()).await?;
+            }
         }
         let Some(oldest) = prune.kept().first().copied() else {
             return Ok(is_in_safe_mode);
@@ -470,8 +476,8 @@ impl Archiver {
     }
 
     /// Makes a base due if the newest backup lacks packs, because that base copies their extents again.
-    async fn run_prune(&self, prune: &mut Prune) -> Result<(), Refusal> {
-        let Err(refusal) = Box::pin(prune.run()).await else {
+    async fn check_kept(&self, prune: &Prune) -> Result<(), Refusal> {
+        let Err(refusal) = Box::pin(prune.check_kept()).await else {
             self.progress.lock().incomplete = None;
             return Ok(());
         };

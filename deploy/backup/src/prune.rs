@@ -73,6 +73,11 @@ impl Prune {
     /// Also finishes the work of interrupted prunes. Returns the bytes that it has freed.
     pub(crate) async fn run(&mut self) -> Result<u64, Refusal> {
         Box::pin(self.check_kept()).await?;
+        Box::pin(self.run_after_check()).await
+    }
+
+    /// Does the rest of [`Prune::run`] after [`Prune::check_kept`].
+    pub(crate) async fn run_after_check(&mut self) -> Result<u64, Refusal> {
         self.spare_those_in_use().await?; // a restore may have started during the check, or during a question
         let (archive, store) = (&self.archive, &self.archive.store);
         for number in &self.deleted {
