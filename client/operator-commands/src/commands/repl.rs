@@ -190,6 +190,10 @@ async fn get(call: &Call, name: &str) -> Outcome {
             "note: this shows the mirror {name}, but a stream has the same name\n  do: to see the stream: dfsctl repl get stream/{name}"
         ));
     }
+    if found.item.json["type"] != "mirror" {
+        let name = String::from_utf8_lossy(&found.item.name);
+        Box::pin(stream::warn_of_buckets(call, &name)).await;
+    }
     let mut columns = COLUMNS.to_vec();
     for (title, cell) in found.details {
         columns.push(Column::text(title));

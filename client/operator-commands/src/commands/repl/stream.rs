@@ -19,6 +19,11 @@ use dfs_wire::v1::{self, PinId, PinPolicy};
 use serde_json::json;
 use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStringExt;
+use std::time::Duration;
+
+/// `repl get` is often used while the other cluster is away, and must not wait for it.
+const WARNINGS_WITHIN: Duration = Duration::from_secs(2);
 
 #[derive(clap::Args, Debug)]
 pub struct CreateArgs {
@@ -106,6 +111,33 @@ pub(super) async fn create(call: &Call, args: CreateArgs) -> Outcome {
     }
     let fields = json!({ "two_way": args.two_way, "paused": args.paused });
     pins::changed(call, "StreamCreated", "created", &id, fields, made.lsn)
+}
+
+/// Repeats the warnings about settings of buckets, because these may be newer than the stream. A failure only omits them.
+pub(super) async fn warn_of_buckets(call: &Call, name: &str) {
+    let warning = async {
+        let fs = pins::client(call).await.ok()?;
+        let pin = Box::pin(fs.pin(&PinId::of_stream(name)))
+            .await
+            .ok()?
+            .value
+            .pin?;
+        let settings = Stream::settings_of(&pin).ok()?;
+        let open = async |address| {
+            let address = OsString::from_vec(address);
+            Box::pin(end_at(call, name, &address)).await.ok()
+        };
+        let own = open(address_in("", &pin.path)).await?;
+        let other = async {
+            let other = open(peer_address(&settings)).await?;
+            // On this machine, the profile may name any cluster.
+            let theirs = self::settings(&other.fs, name).await.ok()?;
+            (theirs.id == settings.id && other.cluster != own.cluster).then_some(other)
+        };
+        Box::pin(buckets::warn_again(call, &own, other, settings.is_two_way)).await;
+        Some(())
+    };
+    let _omitted = call.env.timeout(WARNINGS_WITHIN, Box::pin(warning)).await;
 }
 
 async fn end_at(call: &Call, name: &str, address: &OsStr) -> Outcome<StreamEnd> {

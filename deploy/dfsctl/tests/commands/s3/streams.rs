@@ -238,3 +238,22 @@ fn a_stream_goes_on_when_a_refused_name_is_taken_back() {
         .steps("repl pause s; mv /my-bucket/moved /my-bucket/held");
     pair.send();
 }
+
+#[test]
+fn versioning_that_is_enabled_later_at_one_end_is_named() {
+    let pair = Pair::with_stream("/my-bucket");
+    let warns = || {
+        let shown = pair.source.run(["repl", "get", "s"]);
+        assert_eq!(shown.code, 0, "{}", shown.stderr);
+        shown
+            .stderr
+            .contains("has versioning, but other:/my-bucket does not")
+    };
+    assert!(!warns());
+    pair.at_source.ok("PUT /my-bucket?versioning=", VERSIONING);
+    assert!(warns());
+    pair.at_target.ok("PUT /my-bucket?versioning=", VERSIONING);
+    assert!(!warns());
+    pair.target.steps("dev down");
+    assert!(!warns());
+}

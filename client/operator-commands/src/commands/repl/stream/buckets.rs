@@ -42,6 +42,51 @@ pub(super) async fn warn(call: &Call, ends: [&StreamEnd; 2], is_two_way: bool) {
             ));
         }
     }
+    warn_of_settings(call, ends, &buckets, is_two_way);
+    Box::pin(warn_of_owners(call, ends, &buckets)).await;
+    let [of_source, of_target] = &buckets;
+    for one in of_source.iter().filter(|it| is_two_way && it.has_lifecycle) {
+        let is_rival = |it: &&Bucket| it.has_lifecycle && overlap(&one.name, &it.name);
+        if let Some(other) = of_target.iter().find(is_rival) {
+            call.messages.note(&format!(
+                "warning: the buckets {} and {} both have lifecycle rules. A rule can judge by outdated tags, and remove an \
+                 object in both clusters\n  do: keep the rules only in the bucket in which objects are tagged",
+                one.shown, other.shown
+            ));
+        }
+    }
+}
+
+/// Warns of buckets of this end that were made or changed after the stream. `other` is opened only if there are such.
+pub(super) async fn warn_again(
+    call: &Call,
+    own: &StreamEnd,
+    other: impl Future<Output = Option<StreamEnd>>,
+    is_two_way: bool,
+) {
+    let mut here = Box::pin(buckets_of(own)).await;
+    here.retain(|it| it.has_versions || it.has_lock);
+    if here.is_empty() {
+        return;
+    }
+    let Some(other) = other.await else { return };
+    // Without an answer, all its buckets would seem to lack versioning.
+    if Box::pin(other.fs.stat(&other.top, When::Head))
+        .await
+        .is_ok()
+    {
+        let there = Box::pin(buckets_of(&other)).await;
+        warn_of_settings(call, [own, &other], &[here, there], is_two_way);
+    }
+}
+
+/// Warns of object lock, and of versioning at one end.
+fn warn_of_settings(
+    call: &Call,
+    ends: [&StreamEnd; 2],
+    buckets: &[Vec<Bucket>; 2],
+    is_two_way: bool,
+) {
     for bucket in buckets.iter().flatten().filter(|it| it.has_lock) {
         call.messages.note(&format!(
             "warning: the bucket {} has object lock. Objects arrive without their locks, and a change of a locked object can \
@@ -49,7 +94,7 @@ pub(super) async fn warn(call: &Call, ends: [&StreamEnd; 2], is_two_way: bool) {
             bucket.shown
         ));
     }
-    let [of_source, of_target] = &buckets;
+    let [of_source, of_target] = buckets;
     for (these, others, other_end) in [
         (of_source, of_target, ends[1]),
         (of_target, of_source, ends[0]),
@@ -61,17 +106,6 @@ pub(super) async fn warn(call: &Call, ends: [&StreamEnd; 2], is_two_way: bool) {
             if bucket.has_versions && !partner.is_some_and(|it| it.has_versions) {
                 warn_of_versioning(call, bucket, other_end, is_two_way);
             }
-        }
-    }
-    Box::pin(warn_of_owners(call, ends, &buckets)).await;
-    for one in of_source.iter().filter(|it| is_two_way && it.has_lifecycle) {
-        let is_rival = |it: &&Bucket| it.has_lifecycle && overlap(&one.name, &it.name);
-        if let Some(other) = of_target.iter().find(is_rival) {
-            call.messages.note(&format!(
-                "warning: the buckets {} and {} both have lifecycle rules. A rule can judge by outdated tags, and remove an \
-                 object in both clusters\n  do: keep the rules only in the bucket in which objects are tagged",
-                one.shown, other.shown
-            ));
         }
     }
 }
