@@ -155,7 +155,7 @@ async fn watch(call: &Call, mut name: Name, within: Duration) -> Outcome {
             Err(failure) if failure.exit == Exit::Unavailable => return Ok(Look::Unknown(failure)),
             jobs => jobs?,
         };
-        if std::mem::take(&mut is_first) {
+        if std::mem::take(&mut is_first) && !jobs.is_cancelled_request(name) {
             jobs.get(name)?; // refuses a job that never existed
         }
         watched_scrubs.extend(jobs.scrubs(|it| it.ended_us == 0));

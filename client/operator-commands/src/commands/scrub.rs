@@ -2,7 +2,7 @@
 use super::node::asked::Group;
 use super::node::named;
 use crate::following::{Late, Look, Pace, follow};
-use crate::status::gather::patiently;
+use crate::status::gather::{gather, patiently};
 use dfs_cli::calendar;
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
@@ -11,6 +11,7 @@ use dfs_cli::figures;
 use dfs_cli::output::{Column, Item};
 use dfs_rpc::caller::Caller;
 use dfs_rpc::roles::Connector;
+use dfs_wire::jobs::Kind;
 use dfs_wire::{Code, Refusal, v1};
 use futures::future::join_all;
 use serde_json::json;
@@ -102,11 +103,26 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     {
         let extents = figures::count(left.reported.left_damaged, "extent stays", "extents stay");
         let what = format!("{extents} damaged on unit/{}", left.unit.unit_id);
-        let why = "no other unit could send the right bytes yet";
-        let advice = "Look at dfsctl status: it says what is lost, and what is still being fetched";
+        let (why, advice) = match are_repairs_paused(call, &group).await {
+            true => (
+                "repairs are paused",
+                "Let them go on: dfsctl job resume job/repair",
+            ),
+            false => (
+                "no other unit could send the right bytes yet",
+                "Look at dfsctl status: it says what is lost, and what is still being fetched",
+            ),
+        };
         call.failed(&Failure::new(Exit::Integrity, what, why, advice));
     }
     Ok(())
+}
+
+/// Returns false if no primary says so.
+async fn are_repairs_paused(call: &Call, group: &Group<'_>) -> bool {
+    let seen = gather(&call.env, &group.connector).await.ok();
+    let settings = seen.and_then(|seen| seen.primary()?.1.settings);
+    settings.is_some_and(|it| Kind::Repair.is_paused(&it))
 }
 
 fn chosen(status: &v1::GroupStatus, named: &[u64]) -> Outcome<Vec<v1::UnitRef>> {

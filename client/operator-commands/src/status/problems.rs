@@ -421,7 +421,15 @@ fn unopened(seen: &Seen) -> Option<Problem> {
     let leads: Vec<bool> = answers
         .map(v1::MaterializerStatusAnswer::is_primary)
         .collect();
-    let wanted = !leads.is_empty() && !leads.contains(&true);
+    // A new stripe needs as many units as the last one.
+    let newest = seen
+        .status
+        .sequencer
+        .stripes
+        .iter()
+        .max_by_key(|it| it.stripe);
+    let suffice = newest.is_some_and(|stripe| live >= stripe.units.len() as u64);
+    let wanted = !suffice && !leads.is_empty() && !leads.contains(&true);
     let units = seen.status.units.iter().map(|(unit, _)| unit.unit_id);
     let units: Vec<u64> = units.collect();
     let (what, act) = match live {
@@ -469,14 +477,7 @@ fn materializers(seen: &Seen, is_written: bool) -> Vec<Problem> {
     }
     if silent && !opens {
         let what = "no materializer answers: no request can be served";
-        let at = materializers
-            .iter()
-            .map(|(member, _)| member.address.as_str());
-        let act = format!(
-            "start one of them again: {}",
-            at.collect::<Vec<_>>().join(", ")
-        );
-        found.push(Problem::of(what).act(act).stops(true));
+        found.push(Problem::of(what).act(revival(materializers)).stops(true));
     } else if !silent && !served && is_written {
         // Replicas answer reads.
         let missing = Problem::of("no materializer is the primary: nothing can be written");
@@ -505,6 +506,19 @@ type Materializers = [(v1::Member, Result<v1::MaterializerStatusAnswer, Refusal>
 
 fn is_silent(materializers: &Materializers) -> bool {
     materializers.iter().all(|(_, answer)| answer.is_err())
+}
+
+/// Advises how to get a materializer back. A restart does not help a process that says why its role does not run.
+fn revival(materializers: &Materializers) -> String {
+    let (mut stopped, mut failing) = (Vec::new(), None);
+    for (member, reply) in materializers {
+        match disks::failing("", "", reply) {
+            Some(problem) => failing = Some(format!("at {}: {}", member.address, problem.act)),
+            None => stopped.push(member.address.as_str()),
+        }
+    }
+    let start = || format!("start one of them again: {}", stopped.join(", "));
+    failing.filter(|_| stopped.is_empty()).unwrap_or_else(start)
 }
 
 fn is_primary_out_of_reach(materializers: &Materializers) -> bool {

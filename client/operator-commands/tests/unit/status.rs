@@ -171,6 +171,8 @@ fn without_a_leader_a_primary_or_units_nothing_is_served() {
     };
     replica.status.sequencer.stripes = vec![stripe];
     stops(&replica, "no materializer is the primary");
+    replica.status.sequencer.stripes[0].closed = true;
+    stops(&replica, "no materializer is the primary");
     let mut none = seen();
     none.status.materializers.clear();
     stops(&none, "the cluster has no materializer");

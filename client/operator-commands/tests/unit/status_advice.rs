@@ -649,3 +649,16 @@ fn the_reserve_of_a_small_disk_is_no_room() {
     let line = "free 0 B of 200.0 MiB on the disk of 1 unit; 50.0 MiB more are reserved";
     assert!(text.contains(line), "{text}");
 }
+
+#[test]
+fn a_materializer_that_runs_on_a_full_disk_needs_no_restart() {
+    let mut full = seen();
+    let refusal = Refusal::new(Code::State, "/data", "no space is left").advice("Free some space");
+    full.status.materializers[0].1 = Err(refusal);
+    let first = problems(&full).remove(0);
+    assert!(
+        first.what.starts_with("no materializer answers"),
+        "{first:?}"
+    );
+    assert!(first.act.ends_with(": Free some space"), "{first:?}");
+}

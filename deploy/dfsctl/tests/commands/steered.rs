@@ -222,4 +222,6 @@ fn a_watch_follows_the_job_that_repeats_its_own() {
     for waiting in [&mut watching, &mut later] {
         assert_eq!(waiting.wait().expect("it ends").code(), Some(4));
     }
+    let late = system.run(["job", "watch", &second]);
+    assert_eq!(late.code, 4, "{}", late.stderr);
 }

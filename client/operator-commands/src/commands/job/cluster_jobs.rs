@@ -136,11 +136,14 @@ impl ClusterJobs {
             (Kind::DrainUnit, Some(unit)) => self
                 .unit(unit)
                 .is_some_and(|it| it.state() != UnitState::Draining),
-            _ => self
-                .cluster
-                .primary()
-                .is_some_and(|(_, primary)| is_cancelled(primary, name)),
+            _ => self.is_cancelled_request(name),
         }
+    }
+
+    /// Returns true if it is a conversion or a merge that was cancelled lately.
+    pub(super) fn is_cancelled_request(&self, name: Name) -> bool {
+        let primary = self.cluster.primary();
+        primary.is_some_and(|(_, primary)| is_cancelled(primary, name))
     }
 
     /// Describes the extents that a conversion or a merge has left unchanged, if it has ended lately.
@@ -306,7 +309,6 @@ fn request_of(primary: &v1::MaterializerStatusAnswer, name: Name) -> Option<&v1:
     all.find(|it| is_requested(name.kind) && name.number == Some(it.lsn))
 }
 
-/// Returns true if it is a conversion or a merge that was cancelled lately.
 fn is_cancelled(primary: &v1::MaterializerStatusAnswer, name: Name) -> bool {
     let begun_lsn = name.number.filter(|_| is_requested(name.kind));
     begun_lsn.is_some_and(|lsn| primary.cancelled_lsns.contains(&lsn))

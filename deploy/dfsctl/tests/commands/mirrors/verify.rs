@@ -164,3 +164,15 @@ fn snapshots_and_branches_may_be_deleted_while_a_mirror_is_verified() {
     let pinned = json!({ "files": 1, "bytes": 3 * 50_000, "unreadable": 0 });
     assert_eq!(verified["contents"]["pinned"], pinned);
 }
+
+#[test]
+fn a_request_for_a_repair_names_an_earlier_one_that_has_not_ended() {
+    let (source, mirror) = super::pair();
+    source.steps("dev down");
+    let warns = || {
+        let asked = mirror.run("repl verify west --repair".split(' '));
+        assert_eq!(asked.code, 0, "{}", asked.stderr);
+        asked.stderr.contains("an earlier repair has not ended")
+    };
+    assert_eq!((warns(), warns()), (false, true));
+}

@@ -37,7 +37,13 @@ enum Check {
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let (own, name) = (call.connections.cluster().await?, args.name.as_str());
     if args.repair {
-        Box::pin(edit(call, &own, name, |it| it.wants_repair = true)).await?;
+        let before = Box::pin(edit(call, &own, name, |it| it.wants_repair = true)).await?;
+        if before.wants_repair {
+            call.messages.warning(&format!(
+                "warning: an earlier repair has not ended, and may miss damage that was found since it began\n  \
+                 do: when dfsctl repl list says `following`, check again: dfsctl repl verify {name}"
+            ));
+        }
         let dry_run = call.options.dry_run;
         let does = if dry_run { "would fetch" } else { "fetches" };
         let line =
