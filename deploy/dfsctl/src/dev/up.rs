@@ -39,7 +39,7 @@ A second system at the same time needs its own profile (--profile NAME). This pr
 
 With one or two log units, everything is stored once. With three or more, records and files are stored three \
         times; if you add these units later, files also need dfsctl config set replication 3. Every materializer serves the whole tree; one of them is the primary, and another takes over if \
-        it fails.
+        it fails. dfsctl shard divides their work.
 
 Examples:
   dfsctl dev up
