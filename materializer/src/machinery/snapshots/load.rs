@@ -48,6 +48,7 @@ pub(crate) async fn bootstrap(hub: &Arc<RoleHub>, view: &Arc<dyn View>) -> Resul
         .is_some_and(|it| it.predates(&history.renewals))
     {
         hub.end_suspicion();
+        hub.stepped_down.store(false, Ordering::Relaxed);
     }
     let suspect = hub.suspect();
     let lsn_max = suspect.map_or(u64::MAX, |suspect| suspect.snapshot_max());

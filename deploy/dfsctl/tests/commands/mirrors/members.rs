@@ -54,13 +54,21 @@ fn a_pause_of_scrubs_ends_when_a_cluster_becomes_a_mirror() {
 /// FOLD-X4b: the mark forbids all snapshots of the former log, and the promoted cluster has no other beginning.
 #[test]
 fn a_wrong_state_from_before_the_mirror_does_not_stop_its_promotion() {
-    let (source, mirror) = pair();
+    let (source, mirror) = (System::up(), System::new());
+    mirror.start("--materializers 2");
+    source.steps("config set shard_replicas 2");
+    let (lsn, peer) = (put(&source, "first"), address(&source));
+    ok(&mirror, &format!("repl create mirror west --peer {peer}"));
+    follows(&mirror, lsn);
     source.steps("dev down");
     mirror.steps("dev down");
     mirror.write("dev/materializer-1/odd", "1 0 0 1\n");
     mirror.steps("dev up; repl promote west");
     assert_has(&mirror, "first");
-    until("was the mark removed", || {
-        (!mirror.path("dev/materializer-1/odd").exists()).then_some(())
+    until("could the materializer take the place of the other", || {
+        let tried = mirror.run("node remove materializer/2 --dry-run".split(' '));
+        let is_marked = mirror.path("dev/materializer-1/odd").exists();
+        let said = String::from_utf8_lossy(&tried.stdout).into_owned();
+        (!is_marked && said.contains("would be removed")).then_some(())
     });
 }
