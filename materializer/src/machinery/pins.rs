@@ -169,7 +169,7 @@ async fn compare_budgets(hub: &RoleHub, last: &mut Option<Measured>) -> Result<(
         .is_none_or(|it| it.is_outdated(hub.env.now(), &reports));
     if !bounds.behind(&reports).is_empty() && is_due {
         // A pin that crawls is judged by the second search, because it must not escape its budget.
-        for _ in 0..2 {
+        for is_last in [false, true] {
             let begun = hub.env.now();
             let found = unless_away(search(hub, read::space).await)?;
             let measured = Measured::new(begun, hub.env.now(), &reports);
@@ -181,7 +181,8 @@ async fn compare_budgets(hub: &RoleHub, last: &mut Option<Measured>) -> Result<(
             };
             (bytes, searched) = (found, Searched::Now);
             add_file_bytes(&bytes, &mut reports);
-            if !last.insert(measured).may_be_too_high(&reports) {
+            if is_last || !measured.may_be_too_high(&reports) {
+                *last = Some(measured);
                 break;
             }
         }

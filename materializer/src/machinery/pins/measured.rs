@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use crate::machinery::rest::Rest;
 
 /// After a pin that blocks writers has moved. They wait for the next search.
-const REST_OF_WRITERS: Rest = Rest::times(1);
+const REST_OF_WRITERS: Rest = Rest::times(3);
 
 /// A search that has ended.
 pub(super) struct Measured {
@@ -86,6 +86,6 @@ mod tests {
             (1..60).find(|minutes| measured.is_outdated(begun + MINUTE * *minutes, &reports))
         };
         let all = [pin(6, 101, true), pin(5, 101, true), pin(6, 101, false)];
-        assert_eq!(all.map(first_due), [Some(2), Some(21), Some(21)]);
+        assert_eq!(all.map(first_due), [Some(4), Some(21), Some(21)]);
     }
 }
