@@ -319,30 +319,32 @@ fn explain(risk: Irreplaceable) -> (String, String) {
 /// Takes a snapshot of the state while the last holder of a slice or a bucket still runs. Others compute its part from the
 /// newest snapshot, and an older one may have damage that nobody has found yet.
 async fn save_last_slices(call: &Call, seen: &Seen, id: u64, args: &Args) -> Outcome {
-    if !Slices::all(seen).any(|it| it.runs_alone(id)) {
+    let state = state_name();
+    if args.give_up.as_ref() == Some(&state) || !Slices::all(seen).any(|it| it.runs_alone(id)) {
         return Ok(());
     }
-    let (state, does) = (state_name(), "a snapshot of the state first");
     if call.options.dry_run {
-        call.messages.note(&format!("would take {does}"));
+        call.messages
+            .note("would take a snapshot of the state first");
         return Ok(());
     }
-    if args.give_up.as_ref() == Some(&state) {
-        return Ok(());
-    }
-    call.messages.note(&format!("taking {does}"));
+    call.messages.note("taking a snapshot of the state first");
     let fs = call.connections.cluster().await?.fs;
     let Err(refusal) = Box::pin(fs.snapshot_at_least(seen.last_lsn())).await else {
         return Ok(());
     };
-    let what = format!("cannot remove materializer/{id}");
-    let why = format!(
-        "it has the only running copy of a part of the state, and no snapshot can be taken: {refusal}"
-    );
-    let advice = format!(
-        "Fix what dfsctl status shows, or give a large state a longer --timeout. To rely on the last snapshot instead, add --give-up {state}"
-    );
-    Err(Failure::new(Exit::State, what, why, advice))
+    let cause = Failure::from(refusal);
+    Err(Failure {
+        what: format!("cannot remove materializer/{id}"),
+        why: format!(
+            "it has the only running copy of a part of the state, and no snapshot was taken: {}",
+            cause.why
+        ),
+        advice: format!(
+            "Fix what dfsctl status shows, or give a large state a longer --timeout. Only if its files may be lost, add --give-up {state}"
+        ),
+        ..cause
+    })
 }
 
 /// Warns of slices and buckets that too few other materializers store. They are not lost, because the log has them (FOLD-D5).
