@@ -232,6 +232,7 @@ fn a_stream_goes_on_when_a_refused_name_is_taken_back() {
     pair.at_target.ok("PUT /my-bucket/held", "kept");
     pair.send();
     pair.source.steps("mv /my-bucket/held /my-bucket/moved");
+    pair.source.refused(5, run); // `resume` waits only for a change that was refused before
     let said = pair.source.refused(5, ["repl", "resume", "s"]);
     assert!(!said.contains("--peer-ca"), "{said}");
     pair.source

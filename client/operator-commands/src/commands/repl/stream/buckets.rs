@@ -4,7 +4,7 @@ use crate::bucket_traces::{is_in_bucket, way_up};
 use bytes::Bytes;
 use dfs_cli::call::Call;
 use dfs_cli::quote::for_shell;
-use dfs_fs::{Address, Fs, ObjectAddress, Refusal, StreamEnd, When};
+use dfs_fs::{Address, Code, Fs, ObjectAddress, Refusal, StreamEnd, When};
 use dfs_wire::objects::names::{Area, HiddenPath, hidden_key_below};
 use dfs_wire::objects::{LIFECYCLE, behind};
 use dfs_wire::shards::overlap;
@@ -70,14 +70,17 @@ pub(super) async fn warn_again(
         return;
     }
     let Some(other) = other.await else { return };
-    // Without an answer, all its buckets would seem to lack versioning.
-    if Box::pin(other.fs.stat(&other.top, When::Head))
-        .await
-        .is_ok()
-    {
-        let there = Box::pin(buckets_of(&other)).await;
-        warn_of_settings(call, [own, &other], &[here, there], is_two_way);
-    }
+    let partner = async |bucket: Bucket| {
+        let at = other.top.join(&bucket.name).ok()?;
+        match with_settings(&other, at, bucket.name.clone()).await {
+            Err(refusal) if refusal.code() != Code::NotFound => None, // it may have versioning
+            found => Some((bucket, found.ok().flatten())),
+        }
+    };
+    let pairs = join_all(here.into_iter().map(partner)).await;
+    let (here, there): (Vec<_>, Vec<_>) = pairs.into_iter().flatten().unzip();
+    let there = there.into_iter().flatten().collect();
+    warn_of_settings(call, [own, &other], &[here, there], is_two_way);
 }
 
 /// Warns of object lock, and of versioning at one end.
@@ -205,20 +208,26 @@ async fn buckets_of(end: &StreamEnd) -> Vec<Bucket> {
     let inside = directories.filter_map(|it| Some((end.top.join(&it.name).ok()?, it.name)));
     let all = way_up(&end.top).map(|at| (at, Bytes::new())).chain(inside);
     let found = join_all(all.map(|(at, name)| with_settings(end, at, name))).await;
-    found.into_iter().flatten().collect()
+    found.into_iter().flatten().flatten().collect()
 }
 
-async fn with_settings(end: &StreamEnd, bucket: Address, name: Bytes) -> Option<Bucket> {
+async fn with_settings(
+    end: &StreamEnd,
+    bucket: Address,
+    name: Bytes,
+) -> Result<Option<Bucket>, Refusal> {
     let key = String::new();
     let at = ObjectAddress { bucket, key };
     let page = Box::pin(end.fs.objects(&at, When::Head, Wanted::Settings(true))).await;
-    let page = page.ok()?.value;
+    let page = page?.value;
     let has_versions = page.versioning() != v1::Versioning::Off;
-    let entry = page.file?;
+    let Some(entry) = page.file else {
+        return Ok(None);
+    };
     let mut ruled = entry.ruled.iter().flat_map(|it| &it.directories);
     let has_lock =
         ruled.any(|it| it.above == 0 && it.rules.unwrap_or_default().object_lock.is_some());
-    (has_lock || !entry.xattrs.is_empty()).then(|| Bucket {
+    Ok((has_lock || !entry.xattrs.is_empty()).then(|| Bucket {
         shown: shown(end, &at.bucket),
         name,
         is_above: at.bucket.path().len() < end.top.path().len(),
@@ -226,5 +235,5 @@ async fn with_settings(end: &StreamEnd, bucket: Address, name: Bytes) -> Option<
         has_lock,
         has_versions,
         owner: entry.attr.unwrap_or_default().uid,
-    })
+    }))
 }
