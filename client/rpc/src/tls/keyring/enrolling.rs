@@ -66,13 +66,14 @@ impl Keyring {
         }
     }
 
-    /// Signs a new certificate for this process. Creates the CA first if it is missing, and the secret with it.
-    /// A lost secret is not replaced, because other members may still have it.
+    /// Signs a new certificate for this process. Creates the CA first if it is missing, and the secret with the first
+    /// certificate of the cluster. A lost secret is not replaced, because other members may still have it.
     pub(super) async fn sign_own(&self, held: Held) -> Result<(), Refusal> {
         let validity = self.validity(self.config.lifetime);
-        let (authority, new_secret) = match held.authority() {
-            Some(authority) => (authority, None),
-            None => (Authority::create(validity.now_us)?, Some(Secret::random())),
+        let is_first = self.config.is_founder && held.own.is_empty();
+        let authority = match held.authority() {
+            Some(authority) => authority,
+            None => Authority::create(validity.now_us)?,
         };
         let request = SigningRequest::new()?;
         let certificate = authority.sign(request.der(), &Holder::Member, validity)?;
@@ -80,7 +81,7 @@ impl Keyring {
             own: own_text(&certificate, &authority.certificate, &request),
             ca: authority.certificate,
             ca_key: authority.key,
-            secret: held.secret.or(new_secret),
+            secret: held.secret.or_else(|| is_first.then(Secret::random)),
         };
         self.adopt(held).await
     }
