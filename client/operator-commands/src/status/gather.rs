@@ -1,7 +1,8 @@
 //! Asks all members of a cluster at the same time. A member that does not answer does not delay the others.
 use super::losses;
+use crate::rates::Book;
 use crate::tellers::{self, ProcessAnswer};
-use dfs_env::Env;
+use dfs_env::{Env, Space};
 use dfs_fs::Status;
 use dfs_rpc::caller::Caller;
 use dfs_rpc::connector::NodeConnector;
@@ -52,6 +53,18 @@ pub(crate) struct Unheard {
 }
 
 impl Seen {
+    /// Returns the space of the disk with the data directory of a process, if the process has answered.
+    pub(crate) fn space_at(&self, address: &str) -> Option<Space> {
+        let process = self.processes.iter().find(|it| it.address == address)?;
+        let book = Book::of(process.answer.as_ref().ok()?);
+        let bytes = |name| Some(book.one(name, &[])? as u64);
+        Some(Space {
+            total: bytes("dfs_node_disk_total_bytes")?,
+            available: bytes("dfs_node_disk_available_bytes")?,
+            disk: 0,
+        })
+    }
+
     pub(crate) fn last_lsn(&self) -> u64 {
         self.status.sequencer.next_lsn.saturating_sub(1)
     }

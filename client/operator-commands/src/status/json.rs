@@ -172,8 +172,10 @@ fn materializer_json(
             "groups": groups.collect::<Vec<_>>(),
         })
     });
+    let space = seen.space_at(&member.address);
     json!({
         "node_id": member.node_id, "address": member.address, "gone": heard(seen, member.gone),
+        "total_bytes": space.map(|it| it.total), "available_bytes": space.map(|it| it.available),
         "status": answered,
     })
 }

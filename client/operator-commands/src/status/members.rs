@@ -152,6 +152,9 @@ fn materializer(
         live: seen.is_led().then_some(!member.gone),
         end: Some(applied_lsn(member, answer)),
         lag: Some(seen.lag(member, answer)),
+        free: seen
+            .space_at(&member.address)
+            .map(|it| it.beyond_headroom()),
         address: member.address.clone(),
         ..Row::default()
     }

@@ -311,6 +311,11 @@ impl<'a> Slices<'a> {
             (false, 0) => "moving".to_owned(),
             (false, short) => format!("{short} with fewer complete copies"),
         };
+        let is_missing = |place: &u32| self.count(|it| it.may_hold(*place)) == 0;
+        let state = match self.places().filter(is_missing).count() {
+            0 => state,
+            missing => format!("{state}, {missing} with none"),
+        };
         let racks = match self.in_one_rack() {
             0 => String::new(),
             slices => format!("  {slices} in only one rack"),

@@ -65,7 +65,13 @@ fn each_lost_holder_makes_the_health_worse() {
         [1, 1, 1, 0]
     );
     assert_eq!(unreadable(&seen), None);
+    assert!(slices.line().ends_with("1 with fewer complete copies"));
     kill(&mut seen, 1);
+    assert!(
+        entries(&seen)
+            .line()
+            .ends_with("complete copies, 1 with none")
+    );
     assert_eq!(health(&seen), Health::Unavailable);
     let advice = unreadable(&seen).unwrap().act;
     assert!(advice.contains("materializer/1, materializer/2"));

@@ -214,12 +214,13 @@ fn a_shard_has_its_new_primary_when_its_move_returns() {
     });
 }
 
-/// Nobody has read the last snapshot, so it may be damaged.
+/// An earlier snapshot may have damage that was never found.
 #[test]
 fn the_last_holder_of_slices_is_removed_only_after_a_new_snapshot() {
     let mut host = divided();
     host.system.steps("shard copies 1 --wait --deadline 1m");
     let last = host.materializer("three");
+    assert!(host.status()["materializers"][0]["available_bytes"].as_u64() > Some(0));
     let before = lsn(&host.system.steps("mkdir /before"));
     host.system.ok(["node", "remove", &last]);
     let usage = host.system.json("log usage");

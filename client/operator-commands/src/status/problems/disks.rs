@@ -2,7 +2,6 @@
 //! sequencers. Units and materializers report full disks themselves, and `room.rs` judges those. Pure.
 use super::starting::opens_any;
 use super::{Drain, Problem};
-use crate::rates::Book;
 use crate::status::Seen;
 use dfs_cli::figures;
 use dfs_env::Space;
@@ -67,11 +66,9 @@ pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
     let answers = seen.processes.iter();
     let answers = answers.filter_map(|reply| Some((&reply.address, reply.answer.as_ref().ok()?)));
     let sequencers = answers.filter(|(_, answer)| answer.roles == [RoleName::Sequencer.as_str()]);
-    let problem = |(address, answer)| {
-        let book = Book::of(answer);
-        let bytes = |name| Some(book.one(name, &[])? as u64);
-        let total = bytes("dfs_node_disk_total_bytes")?;
-        let free = bytes("dfs_node_disk_available_bytes")?;
+    let problem = |address: &String| {
+        let space = seen.space_at(address)?;
+        let (total, free) = (space.total, space.available);
         let what = format!(
             "the disk of the sequencer at {address} is full, or nearly: {} of {} are free",
             figures::bytes(free),
@@ -79,5 +76,7 @@ pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
         );
         is_full(total, free).then(|| Problem::of(what).act(FREE_OWN_SPACE))
     };
-    sequencers.filter_map(problem).collect()
+    sequencers
+        .filter_map(|(address, _)| problem(address))
+        .collect()
 }
