@@ -29,7 +29,7 @@ pub(crate) const PLANS_PER_TURN: usize = 256;
 pub(crate) const PLANNING_MAX: Duration = Duration::from_millis(4);
 /// The maximum number of commands that wait for the shard loop. Each of its own tasks sends only a few at a time.
 pub(crate) const COMMANDS_MAX: usize = 1024;
-/// The maximum number of bytes in one message of answers. Another materializer gives up on a stream that is silent
+/// The most bytes in a message with several answers. Another materializer gives up on a stream that is silent
 /// for 1.5 s, and the messages of several streams may share a link of 50 Mbit/s.
 pub(crate) const ANSWER_BYTES_MAX: usize = 1 << 20;
 /// If a client has not read this many bytes of answers from its stream, no more of its reads are answered.

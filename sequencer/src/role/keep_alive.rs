@@ -87,7 +87,7 @@ fn admit(seen: &Seen, beat: &v1::Beat) -> Result<(), Refusal> {
         ),
         Some(member) => (
             format!(
-                "a process at {} has started as this node since",
+                "another process, at {}, has registered as this node",
                 member.address
             ),
             "Two processes use copies of one data directory. Stop both, and start only one again",

@@ -118,7 +118,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     Ok(())
 }
 
-/// Returns false if no primary says so.
+/// Returns whether the primary reports that repairs are paused.
 async fn are_repairs_paused(call: &Call, group: &Group<'_>) -> bool {
     let seen = gather(&call.env, &group.connector).await.ok();
     let settings = seen.and_then(|seen| seen.primary()?.1.settings);

@@ -100,7 +100,10 @@ impl RoleSet {
             ));
         }
         if !*self.heard.is_led.borrow() {
-            why.push("process: it has no contact with a leading sequencer".into());
+            why.push(match super::led::refusal(&self.heard) {
+                Some(refusal) => refusal.to_string(),
+                None => "process: it has no contact with a leading sequencer".into(),
+            });
         }
         for (id, unit) in self.units.running() {
             match unit {

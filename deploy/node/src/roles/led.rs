@@ -1,7 +1,7 @@
 //! Logs when this process has lost the leading sequencer, and when it has found one again.
 use dfs_env::Env;
 use dfs_rpc::members::Heard;
-use dfs_wire::Refusal;
+use dfs_wire::{Code, Refusal};
 use std::time::Duration;
 
 /// Several times the duration of an election. After this time, the cause is another one, and a person may have to
@@ -10,7 +10,7 @@ const LONG: Duration = Duration::from_secs(3);
 
 /// Logs one line for a change of the leader, or two if it takes long.
 pub(super) async fn tell(env: Env, heard: Heard) {
-    let mut is_led = heard.is_led;
+    let mut is_led = heard.is_led.clone();
     while is_led.wait_for(|led| *led).await.is_ok() {
         if is_led.wait_for(|led| !*led).await.is_err() {
             return;
@@ -18,7 +18,7 @@ pub(super) async fn tell(env: Env, heard: Heard) {
         let since = env.now();
         let again = is_led.wait_for(|led| *led);
         if env.timeout(LONG, again).await.is_err() {
-            warn(heard.ended.borrow().as_ref());
+            warn(&heard);
             if is_led.wait_for(|led| *led).await.is_err() {
                 return;
             }
@@ -31,8 +31,14 @@ pub(super) async fn tell(env: Env, heard: Heard) {
     }
 }
 
-fn warn(ended: Option<&Refusal>) {
-    match ended.filter(|refusal| refusal.is_final()) {
+/// Returns why the sequencer does not accept this process, for example because it was removed.
+pub(super) fn refusal(heard: &Heard) -> Option<Refusal> {
+    let ended = heard.ended.borrow().clone();
+    ended.filter(|refusal| refusal.code() == Code::Mismatch)
+}
+
+fn warn(heard: &Heard) {
+    match refusal(heard) {
         Some(refusal) => {
             let advice = refusal.get().advice.as_str();
             tracing::warn!(%refusal, advice, "the sequencer refuses this process");
