@@ -253,6 +253,9 @@ impl Session {
             if let Some(grant) = self.unopened_grant() {
                 return Ok(grant);
             }
+        } else if refusal.code() == Code::TimedOut {
+            // The keeper would wait for it as long again. Any other materializer names the primary.
+            self.dialog.places.failed(&grant.primary);
         }
         self.newer_than(grant.generation, deadline).await
     }

@@ -368,9 +368,14 @@ async fn a_primary_that_falls_silent_is_left_for_the_next() {
     let cluster = Cluster::new();
     let fs = cluster.fs().await;
     make_log(&fs).await;
+    fs.session().await.unwrap();
     let silent = cluster.state.lock().primary;
     cluster.state.lock().silent[silent] = true;
     cluster.fail_over();
+    let (begun, other) = (cluster.env.now(), Address::new("/other").unwrap());
+    fs.mkdir(&other, None, false).await.unwrap();
+    let (took, attempt) = (cluster.env.now() - begun, fs.config().attempt_timeout);
+    assert!(took < attempt * 3 / 2, "it was asked twice: {took:?}");
     append(&fs, 1).await.unwrap();
     assert_eq!(times(&fs, 1).await, 1);
 }
