@@ -3,7 +3,8 @@ use super::SequencerRole;
 use super::subscribe::answers;
 use crate::board::{Board, Seen};
 use crate::order::Order;
-use dfs_rpc::roles::{Answers, Requests};
+use dfs_rpc::caller::Caller;
+use dfs_rpc::roles::{Answers, Requests, Sequencer};
 use dfs_wire::v1::unit_report::Report;
 use dfs_wire::{Code, Refusal, v1};
 use futures::StreamExt;
@@ -24,6 +25,14 @@ impl SequencerRole {
             ));
         };
         let unit = hello.unit_id;
+        if self.leading("unit", |seen| Ok(judge(seen, &hello).is_some()))? {
+            // LOG-U9: a leader that was deposed without knowing it also lacks cuts, but its directory is sound.
+            let confirmed = v1::EndRequest {
+                linearizable: true,
+                witness: None,
+            };
+            Sequencer::end(self, Caller::own(), confirmed).await?;
+        }
         let halting = self.halting();
         let (stream, orders) = self.leading("unit", |seen| {
             seen.note_return(&hello, self.board.now_us());

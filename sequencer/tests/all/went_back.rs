@@ -1,6 +1,7 @@
 //! Tests LOG-U9: if a log unit has stamped LSNs beyond the end of the leader's log, the leader has an older journal. It
 //! makes no more cuts, and says why.
 
+use crate::world::mesh::Mesh;
 use crate::world::{Process, Unit, end, linear_end, next_cut, refused_as, start, subscribe};
 use dfs_env::Env;
 use dfs_env::sim::SimWorld;
@@ -74,6 +75,21 @@ fn a_leader_stops_when_a_unit_knows_a_later_end() {
         assert!(ends.is_none_or(|event| event.is_err()), "no cut follows");
         let status = role.status().await.expect("a status");
         assert!(status.next_lsn == 10 && status.halted.contains("unit 1 has stamped LSN 10"));
+    });
+}
+
+/// Another voter may lead by now, and the unit may have stamped its cuts.
+#[test]
+fn a_leader_that_is_cut_off_does_not_stop_at_a_later_end() {
+    SimWorld::run(3, |world| async move {
+        let (env, mesh) = (world.node("judge"), Mesh::start(&world).await);
+        let leader = mesh.leader(&env).await;
+        let process = mesh.join(&env, leader, 1, &[11]).await;
+        let (_, role) = mesh.role(leader);
+        mesh.cut_off(leader);
+        let refused = Unit::converse(&role, hello(&process, 10)).await;
+        refused_as(refused.map(|_| ()), Code::Unavailable);
+        assert_eq!(role.status().await.expect("a status").halted, "");
     });
 }
 
