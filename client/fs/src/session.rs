@@ -26,6 +26,8 @@ pub(crate) use unopened::Unopened;
 const LEAVES_WITHIN: Duration = Duration::from_millis(1);
 /// A session counts as open for this time after the primary has confirmed it.
 const CONFIRMED_FOR: Duration = Duration::from_secs(2);
+/// The wait for the list of members after a time-out. It is short, because the sequencer may hang together with the primary.
+const LISTED_WITHIN: Duration = Duration::from_millis(200);
 
 /// The answer of the primary of shard 0. A new `generation` means that the client has looked for the primary again.
 /// The session is often the same.
@@ -253,9 +255,14 @@ impl Session {
             if let Some(grant) = self.unopened_grant() {
                 return Ok(grant);
             }
-        } else if refusal.code() == Code::TimedOut {
-            // The keeper would wait for it as long again. Any other materializer names the primary.
-            self.dialog.places.failed(&grant.primary);
+        } else if refusal.code() == Code::TimedOut
+            && self.state.borrow().generation == grant.generation
+        {
+            // The keeper would wait for a hung primary as long again. The sequencer names one that was only slow.
+            let soon = deadline.min(self.dialog.env.now() + LISTED_WITHIN);
+            self.dialog
+                .look_elsewhere(grant.shard, &grant.primary, refusal, soon)
+                .await;
         }
         self.newer_than(grant.generation, deadline).await
     }

@@ -156,7 +156,9 @@ impl Keeper {
         match answered {
             Ok((granted, settings_lsn)) => Ok(self.grant(granted, settings_lsn, address)),
             Err(refusal) => {
-                if asks_again(refusal.code()) {
+                // A materializer of another cluster may have taken the address of a replica.
+                let may_be_stranger = matches!(refusal.code(), Code::Mismatch | Code::Denied);
+                if asks_again(refusal.code()) || may_be_stranger {
                     let deadline = dialog.env.now() + patience;
                     dialog
                         .look_elsewhere(CONTROL_SHARD, &address, &refusal, deadline)
