@@ -58,7 +58,7 @@ impl Campaign {
             // The timer of openraft only sends heartbeats, so a lone member turns it off.
             let has_others = seen.membership_config.nodes().any(|(id, _)| *id != seen.id);
             self.group.runtime_config().tick(has_others);
-            let part = part(&seen);
+            let part = part(&seen, self.standing.is_removed());
             if part == Part::DemotedLeader {
                 let within = self
                     .timeouts
@@ -140,8 +140,8 @@ async fn changed(metrics: &mut WatchReceiverOf<Types, Metrics>, seen: &Metrics) 
 }
 
 /// A former voter campaigns until it knows that its removal is committed. Until then, the others may need its vote, which it
-/// refuses if its journal is longer.
-fn part(seen: &Metrics) -> Part {
+/// refuses if its journal is longer. After a restart it learns this only from the others, who then say that it `is_removed`.
+fn part(seen: &Metrics, is_removed: bool) -> Part {
     let membership = &seen.membership_config;
     let is_voter_in = |of: &StoredMembership| of.voter_ids().any(|id| id == seen.id);
     match (seen.state == ServerState::Leader, is_voter_in(membership)) {
@@ -149,7 +149,9 @@ fn part(seen: &Metrics) -> Part {
         (true, false) => Part::DemotedLeader,
         (false, true) if membership.voter_ids().count() == 1 => Part::OnlyVoter,
         (false, true) => Part::Voter,
-        (false, false) if is_voter_in(&seen.committed_membership_config) => Part::Voter,
+        (false, false) if !is_removed && is_voter_in(&seen.committed_membership_config) => {
+            Part::Voter
+        }
         (false, false) => Part::None,
     }
 }
