@@ -2,6 +2,13 @@
 use crate::v1::{LineagePart, LogLineage, Renewal, RestoreOrigin};
 use crate::{Code, Refusal};
 
+impl Renewal {
+    /// Returns whether the log continues that of another cluster here. Otherwise it was promoted.
+    pub fn is_restore(&self) -> bool {
+        !self.former_cluster_id.is_empty()
+    }
+}
+
 impl LineagePart {
     /// Returns the number by which events and cursors name this part. It is never 0.
     pub fn id(&self) -> u64 {
@@ -14,7 +21,7 @@ impl RestoreOrigin {
     /// have the same LSN, if the order of their last records was lost.
     pub fn is_continued_by(&self, renewals: &[Renewal]) -> bool {
         let mut renewals = renewals.iter();
-        let restore = renewals.rfind(|renewal| !renewal.former_cluster_id.is_empty());
+        let restore = renewals.rfind(|renewal| renewal.is_restore());
         restore.is_some_and(|restore| {
             restore.former_cluster_id == self.cluster_id
                 && restore.from_lsn == self.lsn + 1
@@ -34,7 +41,7 @@ impl LogLineage {
                 log_time_us: renewal.log_time_us,
                 cluster_id: cluster_id.clone(),
             });
-            if !renewal.former_cluster_id.is_empty() {
+            if renewal.is_restore() {
                 cluster_id = renewal.former_cluster_id.clone();
             }
         }

@@ -14,12 +14,11 @@ pub(crate) fn outdated_from(runs: &Runs, renewals: &[v1::Renewal]) -> Option<u64
     missed.map(|renewal| renewal.from_lsn)
 }
 
-pub(super) fn is_restore(renewal: &v1::Renewal) -> bool {
-    !renewal.former_cluster_id.is_empty()
-}
-
 /// Leaves out the renewals before the last restore, which are from other logs. A unit of a promoted mirror had its
 /// journal at their LSNs (LOG-M3). A unit of any other restored cluster has no stamp from before the restore.
 pub(super) fn of_this_log(renewals: &[v1::Renewal]) -> &[v1::Renewal] {
-    &renewals[renewals.iter().rposition(is_restore).unwrap_or(0)..]
+    &renewals[renewals
+        .iter()
+        .rposition(v1::Renewal::is_restore)
+        .unwrap_or(0)..]
 }

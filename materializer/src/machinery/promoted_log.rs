@@ -26,7 +26,7 @@ pub(super) async fn check(
     let mut history = load::history(hub).await?;
     check_against(&history, folded)?;
     let last = history.renewals.pop();
-    Ok(last.filter(|it| it.former_cluster_id.is_empty()))
+    Ok(last.filter(|it| !it.is_restore()))
 }
 
 /// Runs until the role ends.

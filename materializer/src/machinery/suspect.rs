@@ -25,9 +25,7 @@ impl Suspect {
     /// Returns whether the cluster has got a restored state since, because it was a mirror. All replicas agree on that
     /// state (FOLD-Y3), and no earlier snapshot is left.
     pub(crate) fn predates(&self, renewals: &[v1::Renewal]) -> bool {
-        let mut restores = renewals
-            .iter()
-            .filter(|it| !it.former_cluster_id.is_empty());
+        let mut restores = renewals.iter().filter(|it| it.is_restore());
         self.lsn > 0 && restores.any(|restore| restore.from_lsn > self.lsn)
     }
 

@@ -27,19 +27,13 @@ struct Record {
 impl Record {
     /// Returns whether a promotion of the log explains that the record is missing. Then no id is given twice (FOLD-T2).
     fn is_promoted_in(self, history: &v1::HistoryAnswer) -> bool {
-        let mut promotions = history
-            .renewals
-            .iter()
-            .filter(|it| it.former_cluster_id.is_empty());
+        let mut promotions = history.renewals.iter().filter(|it| !it.is_restore());
         promotions.any(|it| it.from_lsn <= self.lsn && self.log_time_us < it.log_time_us)
     }
 
     /// Returns whether the cluster has become a mirror since, which replaces all its records, and ends its sessions.
     fn is_replaced_in(self, history: &v1::HistoryAnswer) -> bool {
-        let mut restores = history
-            .renewals
-            .iter()
-            .filter(|it| !it.former_cluster_id.is_empty());
+        let mut restores = history.renewals.iter().filter(|it| it.is_restore());
         history.mirror.is_some() || restores.any(|it| self.log_time_us < it.log_time_us)
     }
 }

@@ -10,7 +10,7 @@ use crate::unit::Unit;
 use crate::unit::cuts::Heard;
 use crate::unit::events::trim::is_trimmed;
 use crate::unit::lane::Lane;
-use crate::unit::renewals::{is_restore, of_this_log, outdated_from};
+use crate::unit::renewals::{of_this_log, outdated_from};
 use crate::unit::runs::Runs;
 
 impl Unit {
@@ -71,7 +71,7 @@ impl Unit {
         }
         // A restore continues above all LSNs that its units have heard of.
         let renewals = of_this_log(&base.renewals).iter();
-        for promotion in renewals.filter(|it| !is_restore(it)) {
+        for promotion in renewals.filter(|it| !it.is_restore()) {
             self.stamps.renew(promotion);
         }
         Ok(())
