@@ -70,10 +70,13 @@ pub(super) async fn warn_again(
         return;
     }
     let Some(other) = other.await else { return };
-    let partner = async |bucket: Bucket| {
+    let partner = async |mut bucket: Bucket| {
         let at = other.top.join(&bucket.name).ok()?;
         match with_settings(&other, at, bucket.name.clone()).await {
-            Err(refusal) if refusal.code() != Code::NotFound => None, // it may have versioning
+            Err(refusal) if refusal.code() != Code::NotFound => {
+                bucket.has_versions = false; // the partner may have versioning too, so only a lock is named
+                Some((bucket, None))
+            }
             found => Some((bucket, found.ok().flatten())),
         }
     };
