@@ -97,13 +97,14 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
             advice,
         ));
     }
-    for left in readings
+    let damaged = readings
         .iter()
-        .filter(|it| args.wait && it.reported.left_damaged > 0)
-    {
+        .filter(|it| args.wait && it.reported.left_damaged > 0);
+    let are_paused = damaged.clone().next().is_some() && are_repairs_paused(call, &group).await;
+    for left in damaged {
         let extents = figures::count(left.reported.left_damaged, "extent stays", "extents stay");
         let what = format!("{extents} damaged on unit/{}", left.unit.unit_id);
-        let (why, advice) = match are_repairs_paused(call, &group).await {
+        let (why, advice) = match are_paused {
             true => (
                 "repairs are paused",
                 "Let them go on: dfsctl job resume job/repair",
