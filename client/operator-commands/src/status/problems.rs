@@ -512,8 +512,8 @@ fn is_silent(materializers: &Materializers) -> bool {
 fn revival(materializers: &Materializers) -> String {
     let (mut stopped, mut failing) = (Vec::new(), None);
     for (member, reply) in materializers {
-        match disks::failing("", "", reply) {
-            Some(problem) => failing = Some(format!("at {}: {}", member.address, problem.act)),
+        match disks::cause(reply) {
+            Some(cause) => failing = Some(format!("at {}: {}", member.address, cause.get().advice)),
             None => stopped.push(member.address.as_str()),
         }
     }

@@ -22,6 +22,11 @@ pub(crate) fn is_full(total: u64, available: u64) -> bool {
     space.beyond_headroom() == 0
 }
 
+/// Returns the refusal of a process that answers for a role that does not run.
+pub(super) fn cause<T>(answer: &Result<T, Refusal>) -> Option<&Refusal> {
+    answer.as_ref().err().filter(|it| it.code() == Code::State)
+}
+
 /// The process answers for a role that does not run, and says why. Reports the directory and the error of the
 /// operating system.
 pub(super) fn failing<T>(
@@ -29,10 +34,9 @@ pub(super) fn failing<T>(
     address: &str,
     answer: &Result<T, Refusal>,
 ) -> Option<Problem> {
-    let refusal = answer.as_ref().err()?;
-    let is_told = refusal.code() == Code::State;
+    let refusal = cause(answer)?;
     let what = format!("{name} at {address} does not run: {refusal}");
-    is_told.then(|| Problem::of(what).act(&refusal.get().advice))
+    Some(Problem::of(what).act(&refusal.get().advice))
 }
 
 /// Reports a disk that refuses reads. The unit fetches what lay there from other units again, and stores it in
@@ -57,7 +61,7 @@ pub(super) fn advice(seen: &Seen, units: impl IntoIterator<Item = u64>) -> Optio
     let units: Vec<u64> = units.into_iter().collect();
     let failing = units.iter().find_map(|id| {
         let (_, answer) = seen.status.units.iter().find(|(it, _)| it.unit_id == *id)?;
-        failing("", "", answer).map(|problem| problem.act)
+        cause(answer).map(|it| it.get().advice.clone())
     });
     failing.or_else(|| opens_any(seen, &units).then(String::new))
 }
@@ -68,13 +72,12 @@ pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
     let sequencers = answers.filter(|(_, answer)| answer.roles == [RoleName::Sequencer.as_str()]);
     let problem = |address: &String| {
         let space = seen.space_at(address)?;
-        let (total, free) = (space.total, space.available);
         let what = format!(
             "the disk of the sequencer at {address} is full, or nearly: {} of {} are free",
-            figures::bytes(free),
-            figures::bytes(total)
+            figures::bytes(space.available),
+            figures::bytes(space.total)
         );
-        is_full(total, free).then(|| Problem::of(what).act(FREE_OWN_SPACE))
+        (space.beyond_headroom() == 0).then(|| Problem::of(what).act(FREE_OWN_SPACE))
     };
     sequencers
         .filter_map(|(address, _)| problem(address))
