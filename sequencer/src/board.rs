@@ -95,6 +95,8 @@ pub(crate) struct LeaderMemory {
     pub(crate) strays: Strays,
     /// It is being judged whether the directory is an older copy, because of the strays.
     pub(crate) is_doubted: bool,
+    /// LOG-U9: describes the stamp of a unit beyond the end of the log. No cut is made while it is set.
+    pub(crate) later_stamp: Option<String>,
     /// Sampled requests that wait for a cut.
     pub(crate) traced: Traced,
     units: BTreeMap<u64, UnitOutlet>,

@@ -319,6 +319,9 @@ fn next_trim(board: &Board) -> Option<Trim> {
 
 fn next_cut(board: &Board) -> Option<ProposedCut> {
     board.with(|seen| {
+        if seen.memory.later_stamp.is_some() {
+            return None;
+        }
         let log_time_us = board.clock_us(seen);
         let proposal = seen
             .memory

@@ -1,11 +1,10 @@
 //! ReportRun: a member has followed a run of the system that this sequencer lacks.
-use crate::board::Board;
+use crate::board::{Board, Seen};
 use crate::raft::Group;
 use crate::role::SequencerRole;
 use crate::role::halting::Halting;
 use dfs_rpc::caller::Caller;
 use dfs_wire::{Refusal, v1};
-use openraft::ReadPolicy;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -46,15 +45,13 @@ impl SequencerRole {
 /// Halts the sequencer if nothing has changed, and most voters confirm that this one leads and has what they have.
 async fn judge(board: Arc<Board>, group: Group, halting: Halting, why: String) {
     board.env().sleep(FOLLOWED_WITHIN).await;
-    let leads = group.ensure_linearizable(ReadPolicy::ReadIndex).await;
-    board.with(|seen| {
-        seen.memory.is_doubted = false;
-        let is_older = seen
-            .memory
+    let is_older = |seen: &Seen| {
+        seen.memory
             .strays
-            .prove_an_older_copy(&seen.order, board.now_us());
-        if leads.is_ok() && seen.leads && seen.went_back.is_none() && is_older {
-            let _ = halting.halt(&board, seen, &why); // everybody who asks later gets it
-        }
-    });
+            .prove_an_older_copy(&seen.order, board.now_us())
+    };
+    halting
+        .halt_if_leading(&board, &group, &why, is_older)
+        .await;
+    board.with(|seen| seen.memory.is_doubted = false);
 }

@@ -1,7 +1,9 @@
 //! Halts a sequencer whose log ends before that of the units (LOG-U9): its directory is an older copy.
 use super::SequencerRole;
 use crate::board::{Board, Seen};
+use crate::raft::Group;
 use dfs_wire::{Code, Refusal};
+use openraft::ReadPolicy;
 use tracing::error;
 
 /// The sequencer that may have to halt.
@@ -22,9 +24,30 @@ impl SequencerRole {
 }
 
 impl Halting {
-    /// Stops all decisions of this sequencer until it is started again. Returns the refusal that every caller gets from
-    /// now on.
-    pub(crate) fn halt(self, board: &Board, seen: &mut Seen, why: &str) -> Refusal {
+    /// Halts if most voters confirm that this one leads and has what they have, and if the reason still stands then. Returns
+    /// whether it has halted.
+    pub(crate) async fn halt_if_leading(
+        self,
+        board: &Board,
+        group: &Group,
+        why: &str,
+        stands: impl FnOnce(&Seen) -> bool,
+    ) -> bool {
+        let is_confirmed = group
+            .ensure_linearizable(ReadPolicy::ReadIndex)
+            .await
+            .is_ok();
+        board.with(|seen| {
+            let halts = is_confirmed && seen.leads && seen.went_back.is_none() && stands(seen);
+            if halts {
+                self.halt(board, seen, why);
+            }
+            halts
+        })
+    }
+
+    /// Stops all decisions of this sequencer until it is started again. Every caller is refused with this reason.
+    fn halt(self, board: &Board, seen: &mut Seen, why: &str) {
         let what = format!("sequencer {}", self.voter);
         let why = format!("its directory is older than the log on the log units: {why}");
         let advice = match self.has_others {
@@ -39,8 +62,7 @@ impl Halting {
         };
         let refusal = Refusal::new(Code::LogWentBack, what, why).advice(advice);
         error!(%refusal, advice, "this sequencer halts");
-        (seen.went_back, seen.units_hold_more) = (Some(refusal.clone()), true);
+        (seen.went_back, seen.units_hold_more) = (Some(refusal), true);
         board.halt_requested.notify_one();
-        refusal
     }
 }

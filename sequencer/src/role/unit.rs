@@ -1,15 +1,20 @@
 //! Unit: receives Hello, and then Durable after each fdatasync. Sends Base and orders (LOG-D1).
 use super::SequencerRole;
+use super::halting::Halting;
 use super::subscribe::answers;
 use crate::board::{Board, Seen};
 use crate::order::Order;
-use dfs_rpc::caller::Caller;
-use dfs_rpc::roles::{Answers, Requests, Sequencer};
+use crate::raft::Group;
+use dfs_rpc::roles::{Answers, Requests};
 use dfs_wire::v1::unit_report::Report;
 use dfs_wire::{Code, Refusal, v1};
 use futures::StreamExt;
 use std::sync::Arc;
+use std::time::Duration;
 use tracing::error;
+
+/// The pause after a majority has not confirmed the leadership: one heartbeat.
+const CONFIRM_AGAIN: Duration = Duration::from_millis(50);
 
 impl SequencerRole {
     pub(super) async fn converse_with_unit(
@@ -25,30 +30,53 @@ impl SequencerRole {
             ));
         };
         let unit = hello.unit_id;
-        if self.leading("unit", |seen| Ok(judge(seen, &hello).is_some()))? {
-            // LOG-U9: a leader that was deposed without knowing it also lacks cuts, but its directory is sound.
-            let confirmed = v1::EndRequest {
-                linearizable: true,
-                witness: None,
-            };
-            Sequencer::end(self, Caller::own(), confirmed).await?;
-        }
-        let halting = self.halting();
-        let (stream, orders) = self.leading("unit", |seen| {
+        let joined = self.leading("unit", |seen| {
             seen.note_return(&hello, self.board.now_us());
             admit(seen, &hello)?;
             check_past(&seen.order, &hello)?;
             if let Some(why) = judge(seen, &hello) {
-                return Err(halting.halt(&self.board, seen, &why));
+                seen.memory.later_stamp.get_or_insert(why);
+                return Ok(None);
             }
             let stream = seen.next_stream();
-            Ok((stream, self.board.join_unit(seen, &hello, stream)))
+            Ok(Some((stream, self.board.join_unit(seen, &hello, stream))))
         })?;
+        let Some((stream, orders)) = joined else {
+            let (board, group) = (self.board.clone(), self.group().clone());
+            self.inside(halt_unless_deposed(board, group, self.halting()))
+                .await?;
+            self.leading("unit", |_| Ok(()))?;
+            return Err(Refusal::new(
+                Code::Unavailable,
+                "unit",
+                "the leader has changed",
+            ));
+        };
         let board = self.board.clone();
         self.env
             .spawn("sequencer-unit", listen(board, unit, stream, reports));
         Ok(answers(orders, "connection of a unit to the sequencer"))
     }
+}
+
+/// LOG-U9: a leader that was deposed without knowing it also lacks cuts, but its directory is sound. Returns when this voter has
+/// halted, or has lost its leadership.
+async fn halt_unless_deposed(
+    board: Arc<Board>,
+    group: Group,
+    halting: Halting,
+) -> Result<(), Refusal> {
+    let pending = |seen: &mut Seen| {
+        let is_open = seen.leads && seen.went_back.is_none();
+        seen.memory.later_stamp.clone().filter(|_| is_open)
+    };
+    while let Some(why) = board.with(pending) {
+        let stands = |seen: &Seen| seen.memory.later_stamp.as_ref() == Some(&why);
+        if !halting.halt_if_leading(&board, &group, &why, stands).await {
+            board.env().sleep(CONFIRM_AGAIN).await;
+        }
+    }
+    Ok(())
 }
 
 /// Accepts a unit only with its registered nonce, and only while it is not Dead.

@@ -93,6 +93,24 @@ fn a_leader_that_is_cut_off_does_not_stop_at_a_later_end() {
     });
 }
 
+/// The unit does not say Hello again, so the leader has to remember what it has seen.
+#[test]
+fn a_leader_of_several_voters_stops_although_the_first_confirmation_fails() {
+    SimWorld::run(3, |world| async move {
+        let (env, mesh) = (world.node("judge"), Mesh::start(&world).await);
+        let leader = mesh.leader(&env).await;
+        let process = mesh.join(&env, leader, 1, &[11]).await;
+        let (_, role) = mesh.role(leader);
+        mesh.cut_off(leader);
+        let said = Unit::converse(&role, hello(&process, 10));
+        let _ = env.timeout(Duration::from_millis(100), said).await;
+        mesh.heal();
+        env.sleep(Duration::from_secs(1)).await;
+        let halted = role.status().await.expect("a status").halted;
+        assert!(halted.contains("has stamped LSN 10"), "{halted}");
+    });
+}
+
 /// Tells the sequencer that the process has followed a run which is not in the log, and waits for its judgement.
 async fn report(env: &Env, role: &SequencerRole, process: &Process) {
     let run = v1::ReportRun {

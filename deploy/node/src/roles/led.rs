@@ -34,7 +34,7 @@ pub(super) async fn tell(env: Env, heard: Heard) {
 /// Returns why the sequencer does not accept this process, for example because it was removed.
 pub(super) fn refusal(heard: &Heard) -> Option<Refusal> {
     let ended = heard.ended.borrow().clone();
-    ended.filter(|refusal| refusal.code() == Code::Mismatch)
+    ended.filter(|refusal| matches!(refusal.code(), Code::Mismatch | Code::LogWentBack))
 }
 
 fn warn(heard: &Heard) {
