@@ -21,7 +21,7 @@ pub(super) fn findings(
     findings.extend(clocks::findings(seen, processes));
     findings.extend(lags(seen));
     // Their problems are findings of `health`.
-    let slices = Slices::all(seen).filter(|it| problems::slices::of(it).is_empty());
+    let slices = Slices::all(seen).filter(|it| problems::slices::of(seen, it).is_empty());
     findings
         .extend(slices.map(|it| Finding::new(it.of.key(), "cluster", Verdict::Ok, it.line(), "")));
     findings

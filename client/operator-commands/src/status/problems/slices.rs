@@ -3,8 +3,10 @@ use super::{Problem, log};
 use crate::status::Seen;
 use crate::status::slices::{Divided, Slices, State};
 
+const RESCUE: &str = "deploy/docs/slices.md#if-slices-cannot-be-computed";
+
 pub(crate) fn problems(seen: &Seen) -> Vec<Problem> {
-    Slices::all(seen).flat_map(|it| of(&it)).collect()
+    Slices::all(seen).flat_map(|it| of(seen, &it)).collect()
 }
 
 /// Returns the problem of the slices whose files cannot be read, if there are any.
@@ -12,7 +14,7 @@ pub(crate) fn unreadable(seen: &Seen) -> Option<Problem> {
     problems(seen).into_iter().find(|it| it.stops)
 }
 
-pub(crate) fn of(slices: &Slices<'_>) -> Vec<Problem> {
+pub(crate) fn of(seen: &Seen, slices: &Slices<'_>) -> Vec<Problem> {
     let (unreadable, short): (Vec<u32>, Vec<u32>) =
         (slices.short().into_iter()).partition(|place| slices.is_unreadable(*place));
     let counted = |places: &[u32]| slices.of.counted(places.len());
@@ -29,7 +31,13 @@ pub(crate) fn of(slices: &Slices<'_>) -> Vec<Problem> {
         );
         let otherwise =
             &format!("the primary lets other replicas compute the {parts} from the log");
-        let act = advice(slices, &unreadable, otherwise);
+        let act = match log::obstacle(seen) {
+            Some(obstacle) => format!(
+                "the {parts} may not be computable, because {obstacle}; start the materializers and log units that are away; if \
+                 their last holder was removed, give its store to a new materializer: see {RESCUE}"
+            ),
+            None => advice(slices, &unreadable, otherwise),
+        };
         found.push(Problem::of(what).act(act).stops(has_files));
     }
     // While all materializers run, such slices look the same as those that were just merged.
