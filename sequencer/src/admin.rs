@@ -3,6 +3,7 @@ mod add_learner;
 mod caught_up;
 mod confirm_clocks;
 mod demote;
+mod drain_materializer;
 mod group_status;
 mod move_leadership;
 mod promote;
@@ -146,6 +147,9 @@ impl SequencerRole {
             }
             Op::ReportRun(run) => Answer::RunReported(self.report_run(caller, &run)?),
             Op::SetRacks(asked) => Answer::RacksSet(self.set_racks(asked).await?),
+            Op::DrainMaterializer(asked) => {
+                Answer::DrainRecorded(self.drain_materializer(asked).await?)
+            }
             Op::ConfirmClocks(_) => Answer::ClocksConfirmed(self.confirm_clocks()?),
         };
         if let Some(change) = change {

@@ -206,6 +206,7 @@ impl Seen {
                 format: beat.map_or(0, |beat| beat.format),
                 directory: beat.map(|beat| beat.directory.clone()).unwrap_or_default(),
                 rack_is_set: member.rack_set.is_some(),
+                draining: member.draining,
                 primary_of: beat.map(|beat| beat.primary_of.clone()).unwrap_or_default(),
                 access_lsn: beat.map_or(0, |beat| beat.access_lsn),
             }

@@ -7,6 +7,7 @@ pub(crate) mod base;
 pub mod command;
 mod copies;
 mod cut;
+mod drain_materializer;
 mod found;
 mod history;
 mod image;
@@ -213,6 +214,7 @@ impl Order {
             Some(Kind::RestoreUnit(restore)) => self.restore_unit(index, restore.unit),
             Some(Kind::BeginRun(begin)) => self.begin_run(index, *begin),
             Some(Kind::SetRacks(set)) => self.set_racks(set),
+            Some(Kind::DrainMaterializer(drain)) => self.drain_materializer(*drain),
             Some(Kind::RestoreBegun(origin)) => self.restore_begun(origin),
             Some(Kind::RestoreFinished(finished)) => self.restore_finished(finished),
             Some(Kind::SetMirror(set)) => self.set_mirror(index, set),

@@ -30,6 +30,7 @@ mod alarms;
 mod blind_collector;
 mod client;
 mod cluster;
+mod draining;
 mod ending;
 mod faults;
 mod history;
@@ -54,6 +55,8 @@ pub use quiet::{Processes, quiet, quiet_from, quiet_with};
 pub use scenario::{Broken, Failure, Options, Report, run};
 pub use slow_parts::{Compared, Figure, slow_parts};
 pub use soak::{Look, Soaked, soak};
-pub use splitting::{FIRST_SEED_WITH_BUCKETS, FIRST_SEED_WITH_SHARDS, FIRST_SEED_WITH_SLICES};
+pub use splitting::{
+    FIRST_SEED_WITH_BUCKETS, FIRST_SEED_WITH_DRAINS, FIRST_SEED_WITH_SHARDS, FIRST_SEED_WITH_SLICES,
+};
 pub use states::{Patience, TICKS};
 pub use trace::Trace;

@@ -1,11 +1,12 @@
 //! Splits, merges and moves shards while the clients of a seed work (FOLD-L7), and moves slices and buckets (FOLD-D5, FOLD-H4).
-use crate::alarms;
 use crate::cluster::Cluster;
+use crate::{alarms, draining};
 use dfs_env::sim::SimWorld;
 use dfs_env::{Env, Task};
 use dfs_fs::{Fs, FsConfig};
 use dfs_wire::v1::change_shards::Change;
 use dfs_wire::{Code, Refusal, v1};
+use futures::future::{OptionFuture, join};
 use std::time::Duration;
 
 /// Seeds from this one on have several shards. It is a multiple of all rounds, so they have the same faults as those from 0.
@@ -14,6 +15,8 @@ pub const FIRST_SEED_WITH_SHARDS: u64 = 168_000_000;
 pub const FIRST_SEED_WITH_SLICES: u64 = 2 * FIRST_SEED_WITH_SHARDS;
 /// Seeds from this one on also divide the block map.
 pub const FIRST_SEED_WITH_BUCKETS: u64 = 3 * FIRST_SEED_WITH_SHARDS;
+/// Seeds from this one on also drain materializers.
+pub const FIRST_SEED_WITH_DRAINS: u64 = 4 * FIRST_SEED_WITH_SHARDS;
 /// The clients use these names. A shard that begins at `/a` or `/b/b` divides the root or a directory.
 const PATHS: [&str; 6] = ["a", "a/b", "b", "b/b", "b/c/b", "c"];
 const CHANGES: u32 = 8;
@@ -31,7 +34,14 @@ pub(crate) async fn begin(cluster: &Cluster, env: &Env) -> Option<Task<()>> {
         return None;
     }
     match split_once(cluster, env).await {
-        Ok(fs) => Some(env.spawn("shards", change_now_and_then(fs, world))),
+        Ok(fs) => {
+            let drains = draining::now_and_then(cluster.clone(), env.clone());
+            Some(env.spawn("shards", async {
+                let has_drains = world.seed() >= FIRST_SEED_WITH_DRAINS;
+                let drains = OptionFuture::from(has_drains.then_some(drains));
+                join(change_now_and_then(fs, world), drains).await;
+            }))
+        }
         Err(refusal) => {
             alarms::raise(format!("the first split has failed: {refusal:?}"));
             None

@@ -24,6 +24,7 @@
 //! | 15 | the fifteenth release | witnessed runs in the files of log units (LOG-U12) |
 //! | 16 | the sixteenth release | slices: `SlicesSet`, `CarriedEntries`, `SnapshotList.has_slices`; stores that lack entries (FOLD-D1) |
 //! | 17 | the seventeenth release | buckets of the block map: `BucketsSet`, `ReapingEnded`; stores that lack holds (FOLD-H1) |
+//! | 18 | the eighteenth release | drains of materializers: the Raft command `DrainMaterializer` (FOLD-T7) |
 //!
 //! Format 12 has added:
 //! - `Content.patches` and references to them, `Spliced.keeps_bytes`, `Locked`; `Refusal.state_cause` in slots
@@ -50,7 +51,9 @@
 use crate::{Code, Refusal};
 
 /// The newest format that this build understands.
-pub const FORMAT: u32 = 17;
+pub const FORMAT: u32 = 18;
+/// The first format in which a materializer can be drained (FOLD-T7).
+pub const DRAINS_MATERIALIZERS: u32 = 18;
 /// The first format in which a materializer can store only a part of the block map (FOLD-H1).
 pub const BUCKETS: u32 = 17;
 /// The first format in which a materializer can store only some entries (FOLD-D1).

@@ -1,6 +1,7 @@
 //! The roles that a process can run, and those of a materializer in its shard, with their names in messages and
 //! configurations.
-use crate::v1;
+use crate::format::DRAINS_MATERIALIZERS;
+use crate::{Code, Refusal, v1};
 use std::str::FromStr;
 
 /// A role that a process can run.
@@ -97,9 +98,60 @@ impl v1::Member {
     pub fn is_materializer(&self) -> bool {
         self.runs(RoleName::Materializer)
     }
+
+    /// Returns whether it is a materializer that is neither removed nor draining.
+    pub fn may_be_replica(&self) -> bool {
+        self.is_materializer() && !self.draining
+    }
 }
 
 impl v1::Members {
+    pub fn get(&self, node_id: u64) -> Option<&v1::Member> {
+        self.members.iter().find(|it| it.node_id == node_id)
+    }
+
+    /// Makes the checks of a drain of a materializer, for the sequencer and for a dry run (FOLD-T7).
+    ///
+    /// # Errors
+    /// `NotFound`: there is no such materializer. `State`: the cluster cannot drain it now.
+    pub fn check_drain(&self, asked: v1::DrainMaterializer) -> Result<(), Refusal> {
+        let name = format!("materializer/{}", asked.node_id);
+        let Some(own) = self.get(asked.node_id).filter(|it| it.is_materializer()) else {
+            return Err(Refusal::new(
+                Code::NotFound,
+                name,
+                "there is no such materializer",
+            ));
+        };
+        let is_heir =
+            |it: &v1::Member| it.may_be_replica() && !it.gone && it.node_id != own.node_id;
+        let removal = format!("dfsctl node remove {name}");
+        let (why, advice) = match () {
+            () if asked.undo || own.draining => return Ok(()),
+            () if self.is_mirror => (
+                "each materializer of a mirror has the whole tree, so it needs no drain".to_owned(),
+                format!("Start its successor, and then run: {removal}"),
+            ),
+            () if self.format < DRAINS_MATERIALIZERS => (
+                format!(
+                    "a drain needs data format {DRAINS_MATERIALIZERS}, and the cluster has format {}",
+                    self.format
+                ),
+                "Run the new build on all processes; dfsctl status names the others".to_owned(),
+            ),
+            () if own.gone => (
+                "it is away, so it cannot pass anything on".to_owned(),
+                format!("Start it; or, if it is lost: {removal}"),
+            ),
+            () if !self.members.iter().any(is_heir) => (
+                "no other materializer runs that is not draining".to_owned(),
+                "Start another one first: dfsctl serve materializer --config FILE".to_owned(),
+            ),
+            () => return Ok(()),
+        };
+        Err(Refusal::new(Code::State, format!("cannot drain {name}"), why).advice(advice))
+    }
+
     /// Returns the other process that answers at the address of a member that is gone. Its answers must not count for
     /// that member.
     pub fn successor(&self, member: &v1::Member) -> Option<&v1::Member> {

@@ -10,7 +10,7 @@
 //! - `results.rs`: how long the results of sessions stay after their end
 //! - `groups.rs`: which groups are opened, closed and offered to writers (FOLD-B0); `placing.rs`: on which units
 //! - `repairs.rs`: replaces the units that leave a group (FOLD-B9); `balancing.rs`: and those on full disks (FOLD-B12)
-//! - `replicas.rs`: who joins and leaves the replica set of a shard (FOLD-T0)
+//! - `replicas.rs`: who joins and leaves the replica set of a shard (FOLD-T0, T7)
 //! - `sharding.rs`: which node leads which shard, and when shards are split and merged (FOLD-L8)
 //! - `slicing.rs`: where slices begin, and which materializers store slices and buckets (FOLD-D6, FOLD-H4)
 //! - `floor.rs`: how long the past is kept (FOLD-B3), and the expiry time (FOLD-C3)
@@ -50,7 +50,7 @@ use floor::Floor;
 use formats::Format;
 use groups::Groups;
 use repairs::{Findings, Repairs};
-use replicas::Replicas;
+use replicas::{ReplicaSet, Replicas};
 use results::Results;
 use session_leases::{Due, Ends, Leases, Now};
 use sharding::Sharding;
@@ -75,7 +75,6 @@ pub(crate) struct Control {
 
 /// The facts that control bases its decisions on.
 pub(crate) struct ControlFacts<'a> {
-    pub(crate) shard: u64,
     /// The id of the primary.
     pub(crate) node_id: u64,
     pub(crate) folded: &'a Snapshot,
@@ -130,12 +129,8 @@ impl Control {
             }
         }
         duties.extend(self.results.look(facts)?);
-        let replicas = state::replicas(facts.folded, facts.shard)?;
-        let wanted = self.settings.replicas as usize;
-        duties.extend(
-            self.replicas
-                .look(&replicas, wanted, facts.node_id, facts.members),
-        );
+        let set = ReplicaSet::read(facts.folded, &self.settings, facts.members)?;
+        duties.extend(self.replicas.look(&set, facts.node_id, facts.members));
         self.groups.look(facts, duties)?;
         if !self.settings.safe_mode && !facts.is_starting {
             self.repairs.look(facts, &self.settings, duties)?;

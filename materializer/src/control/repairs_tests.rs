@@ -7,8 +7,8 @@ use crate::plan::control;
 use crate::state;
 use dfs_wire::format::CHANGES_UNITS;
 use dfs_wire::jobs::Kind;
+use dfs_wire::v1;
 use dfs_wire::v1::UnitState::{self, Active, Dead, Draining};
-use dfs_wire::{CONTROL_SHARD, v1};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -110,7 +110,6 @@ impl World {
         let findings = changing.map(|group| (group.group, self.finding(group)));
         let (findings, members) = (findings.collect(), Arc::new(self.members.clone()));
         let facts = ControlFacts {
-            shard: CONTROL_SHARD,
             node_id: 1,
             folded: self.alone.snapshot(),
             members: &members,

@@ -1,6 +1,8 @@
-//! The replica set of a shard: every registered materializer, up to the number in the setting `replicas` (FOLD-T0).
+//! The replica set of a shard: every registered materializer, up to the number in the setting `replicas` (FOLD-T0, T7).
 use super::Duty;
-use dfs_wire::v1;
+use crate::state::{self, buckets, slices};
+use crate::view::{Read, ViewError};
+use dfs_wire::{CONTROL_SHARD, v1};
 
 #[derive(Default)]
 pub(crate) struct Replicas {
@@ -11,15 +13,14 @@ impl Replicas {
     /// Returns the next change of the replica set. There is only one change at a time.
     pub(crate) fn look(
         &mut self,
-        replicas: &[u64],
-        wanted: usize,
+        set: &ReplicaSet,
         primary: u64,
         members: &v1::Members,
     ) -> Option<Duty> {
         if self.is_changing {
             return None;
         }
-        let change = next_change(replicas, wanted, primary, members);
+        let change = set.next_change(primary, members);
         self.is_changing = change.is_some();
         change
     }
@@ -29,41 +30,80 @@ impl Replicas {
     }
 }
 
-/// A materializer that has permanently left the cluster leaves the set. Then others join, or those above the setting
-/// leave. The primary itself stays until another replica has replaced it.
-pub(crate) fn next_change(
-    replicas: &[u64],
-    wanted: usize,
-    primary: u64,
-    members: &v1::Members,
-) -> Option<Duty> {
-    if !replicas.contains(&primary) {
-        return Some(Duty::AddReplica(primary)); // all others had left
+pub(crate) struct ReplicaSet {
+    pub(crate) nodes: Vec<u64>,
+    pub(crate) wanted: usize,
+    /// FOLD-T7: a draining replica stays until so many others can serve.
+    pub(crate) heirs_min: usize,
+}
+
+impl ReplicaSet {
+    pub(crate) fn read(
+        read: &dyn Read,
+        settings: &v1::Settings,
+        members: &v1::Members,
+    ) -> Result<ReplicaSet, ViewError> {
+        let (nodes, wanted) = (
+            state::replicas(read, CONTROL_SHARD)?,
+            settings.replicas as usize,
+        );
+        let mut copies = 1;
+        // The maps are large, and the primary reads this in each turn.
+        if nodes.iter().any(|node| is_draining(members, *node)) {
+            let maps = [slices::map(read)?, buckets::map(read)?]
+                .into_iter()
+                .flatten();
+            copies = maps.fold(copies, |most, map| most.max(map.copies as usize));
+        }
+        Ok(ReplicaSet {
+            nodes,
+            wanted,
+            heirs_min: copies.min(wanted),
+        })
     }
-    let has_left = |node: &&u64| {
-        let mut all = members.members.iter();
-        **node != primary && all.any(|member| member.node_id == **node && member.removed)
-    };
-    if let Some(node) = replicas.iter().find(has_left) {
-        return Some(Duty::RemoveReplica(*node));
+
+    /// A materializer that has permanently left the cluster leaves the set. Then others join, or those above the setting
+    /// leave, and then those that are draining. The primary itself stays until another replica has replaced it.
+    pub(crate) fn next_change(&self, primary: u64, members: &v1::Members) -> Option<Duty> {
+        if !self.nodes.contains(&primary) {
+            return Some(Duty::AddReplica(primary)); // all others had left
+        }
+        let is = |node: u64, so: fn(&v1::Member) -> bool| members.get(node).is_some_and(so);
+        let others = self.nodes.iter().copied().filter(|node| *node != primary);
+        if let Some(node) = others.clone().find(|node| is(*node, |it| it.removed)) {
+            return Some(Duty::RemoveReplica(node));
+        }
+        let staying = self
+            .nodes
+            .iter()
+            .copied()
+            .filter(|node| !is_draining(members, *node));
+        if staying.clone().count() > self.wanted {
+            let mut surplus = staying.filter(|node| *node != primary);
+            let gone = surplus.clone().find(|node| is(*node, |it| it.gone));
+            return gone
+                .or_else(|| surplus.next_back())
+                .map(Duty::RemoveReplica);
+        }
+        let is_new =
+            |it: &&v1::Member| !it.gone && it.may_be_replica() && !self.nodes.contains(&it.node_id);
+        if staying.clone().count() < self.wanted
+            && let Some(new) = members.members.iter().find(is_new)
+        {
+            return Some(Duty::AddReplica(new.node_id));
+        }
+        let heirs = staying.filter(|node| {
+            is(*node, |it| {
+                !it.gone && it.ready_for.contains(&CONTROL_SHARD)
+            })
+        });
+        let draining = others.clone().find(|node| is_draining(members, *node));
+        draining
+            .filter(|_| heirs.count() >= self.heirs_min)
+            .map(Duty::RemoveReplica)
     }
-    if replicas.len() > wanted {
-        let is_gone = |node: &&u64| {
-            members
-                .members
-                .iter()
-                .any(|m| m.node_id == **node && m.gone)
-        };
-        let mut others = replicas.iter().filter(|node| **node != primary);
-        let gone = others.clone().find(is_gone);
-        return gone
-            .or_else(|| others.next_back())
-            .map(|node| Duty::RemoveReplica(*node));
-    }
-    let is_new = |member: &&v1::Member| {
-        !member.gone && member.is_materializer() && !replicas.contains(&member.node_id)
-    };
-    let new = members.members.iter().find(is_new);
-    let new = new.filter(|_| replicas.len() < wanted);
-    new.map(|member| Duty::AddReplica(member.node_id))
+}
+
+fn is_draining(members: &v1::Members, node: u64) -> bool {
+    members.get(node).is_some_and(|it| it.draining)
 }

@@ -53,10 +53,18 @@ pub(crate) fn claim(
             turn: Turn::AtOnce,
         };
     }
-    match turn_after(shard, &term.owner, members, has_room) {
+    let relieves = has_room && relieves(shard, owner, &term.owner, members);
+    match turn_after(shard, &term.owner, members, has_room).or(relieves.then_some(Turn::Rank)) {
         Some(turn) => Claim::Campaign { prev_term, turn },
         None => Claim::Wait,
     }
+}
+
+/// FOLD-T7: returns whether a node can take the shard from a draining owner, who serves until then.
+fn relieves(shard: u64, node: &v1::Owner, owner: &v1::Owner, members: &v1::Members) -> bool {
+    let is_able = |it: &v1::Member| !it.draining && it.ready_for.contains(&shard);
+    members.get(owner.node_id).is_some_and(|it| it.draining)
+        && members.get(node.node_id).is_some_and(is_able)
 }
 
 /// FOLD-T0: returns whether an operator has removed all replicas, so that any materializer that has folded the log
@@ -77,10 +85,7 @@ fn turn_after(
     members: &v1::Members,
     has_room: bool,
 ) -> Option<Turn> {
-    let member = members
-        .members
-        .iter()
-        .find(|member| member.node_id == owner.node_id)?;
+    let member = members.get(owner.node_id)?;
     let has_left = member.stepped_down.contains(&shard);
     // FOLD-T6: an owner that is still ready only has too little space.
     let is_served = member.ready_for.contains(&shard);

@@ -1,7 +1,7 @@
 //! Tests of campaigns, replica sets and the choice of groups.
 use super::Duty;
 use super::placing::{self, Units};
-use super::replicas::next_change;
+use super::replicas::ReplicaSet;
 use super::terms::{Claim, Turn, claim};
 use crate::state::Term;
 use dfs_wire::{CONTROL_SHARD, Code, v1};
@@ -161,7 +161,7 @@ fn when_the_last_replica_was_removed_another_node_takes_over() {
         claim(CONTROL_SHARD, &OWN, term, &replicas, &members, true),
         campaigns
     );
-    let added = next_change(&replicas, 1, OWN.node_id, &members);
+    let added = replica_set(&replicas, 1).next_change(OWN.node_id, &members);
     assert!(matches!(added, Some(Duty::AddReplica(node)) if node == OWN.node_id));
 }
 
@@ -181,7 +181,7 @@ fn the_set_of_replicas_follows_who_belongs_to_the_cluster() {
             members: members.to_vec(),
             ..v1::Members::default()
         };
-        match next_change(replicas, 2, 1, &members) {
+        match replica_set(replicas, 2).next_change(1, &members) {
             Some(Duty::AddReplica(node)) => Some((true, node)),
             Some(Duty::RemoveReplica(node)) => Some((false, node)),
             _ => None,
@@ -198,6 +198,67 @@ fn the_set_of_replicas_follows_who_belongs_to_the_cluster() {
     assert_eq!(change(&[1], &[own, removed]), None);
     let all_left = [materializer(1, true, true)];
     assert_eq!(change(&[1], &all_left), None, "never the last one");
+}
+
+fn replica_set(nodes: &[u64], wanted: usize) -> ReplicaSet {
+    ReplicaSet {
+        nodes: nodes.to_vec(),
+        wanted,
+        heirs_min: wanted,
+    }
+}
+
+/// Each letter is a materializer, from node 1 on: ready, catching up, draining, or gone.
+fn in_states(letters: &str) -> Vec<v1::Member> {
+    let member = |(node_id, state): (u64, char)| v1::Member {
+        node_id,
+        incarnation: 11 * node_id,
+        roles: vec!["materializer".into()],
+        ready_for: Vec::from_iter((state != 'c').then_some(CONTROL_SHARD)),
+        draining: state == 'd',
+        gone: state == 'g',
+        ..Default::default()
+    };
+    (1..).zip(letters.chars()).map(member).collect()
+}
+
+/// FOLD-T7. Node 1 is the primary.
+#[test]
+fn a_draining_replica_leaves_when_its_successor_can_serve() {
+    let change = |nodes: &[u64], letters| {
+        let members = v1::Members {
+            members: in_states(letters),
+            ..v1::Members::default()
+        };
+        replica_set(nodes, 2).next_change(1, &members)
+    };
+    assert_eq!(change(&[1, 2], "rd"), None);
+    assert_eq!(change(&[1, 2], "rdc"), Some(Duty::AddReplica(3)));
+    assert_eq!(change(&[1, 2, 3], "rdc"), None);
+    assert_eq!(change(&[1, 2, 3], "rdg"), None);
+    assert_eq!(change(&[1, 2, 3], "rdr"), Some(Duty::RemoveReplica(2)));
+    assert_eq!(change(&[1], "rd"), None, "it stays outside");
+    assert_eq!(
+        change(&[1, 2, 3], "drr"),
+        None,
+        "another one takes over first"
+    );
+}
+
+/// FOLD-T7. Node 2 is the primary.
+#[test]
+fn only_a_replica_that_can_serve_relieves_a_draining_primary() {
+    let campaigns =
+        |letters, has_room| claim_with(OTHER, in_states(letters), has_room) != Claim::Wait;
+    assert!(campaigns("rd", true));
+    assert!(!campaigns("rd", false));
+    for letters in ["rr", "cd", "dd"] {
+        assert!(!campaigns(letters, true), "{letters}");
+    }
+    assert!(
+        campaigns("dg", true),
+        "a draining primary is better than none"
+    );
 }
 
 fn unit(unit_id: u64, rack: &str) -> v1::UnitRef {

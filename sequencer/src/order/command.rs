@@ -9,7 +9,7 @@ use std::fmt;
 pub struct Command {
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 22, 23, 24, 32, 33, 34, 40, 41, 44, 45, 130, 131, 340"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 22, 23, 24, 32, 33, 34, 40, 41, 44, 45, 46, 130, 131, 340"
     )]
     pub kind: Option<Kind>,
 }
@@ -66,6 +66,9 @@ pub enum Kind {
     /// Since format 7.
     #[prost(message, tag = "45")]
     SetRacks(SetRacks),
+    /// Since format 18.
+    #[prost(message, tag = "46")]
+    DrainMaterializer(v1::DrainMaterializer),
     /// Since format 12, as the next one.
     #[prost(message, tag = "130")]
     RestoreBegun(v1::RestoreOrigin),
@@ -332,6 +335,7 @@ impl fmt::Display for Command {
             Some(Kind::RestoreUnit(_)) => "restore unit",
             Some(Kind::BeginRun(_)) => "begin run",
             Some(Kind::SetRacks(_)) => "set racks",
+            Some(Kind::DrainMaterializer(_)) => "drain materializer",
             Some(Kind::RestoreBegun(_)) => "begin restore",
             Some(Kind::RestoreFinished(_)) => "finish restore",
             Some(Kind::SetMirror(_)) => "set mirror",

@@ -25,6 +25,9 @@ pub struct Member {
     /// The rack that an operator has set. It overrides `rack`.
     #[prost(string, optional, tag = "8")]
     pub rack_set: Option<String>,
+    /// An operator drains its materializer (FOLD-T7).
+    #[prost(bool, tag = "9")]
+    pub draining: bool,
 }
 
 impl Member {

@@ -34,6 +34,7 @@ impl Order {
         let known = self.members.get(&node_id);
         let member = Member {
             rack_set: known.and_then(|member| member.rack_set.clone()),
+            draining: known.is_some_and(|member| member.draining),
             ..member_of(register)
         };
         let former = self.members.insert(node_id, member.clone());
@@ -144,5 +145,6 @@ fn member_of(register: &Register) -> Member {
         rank: register.rank,
         removed: false,
         rack_set: None,
+        draining: false,
     }
 }

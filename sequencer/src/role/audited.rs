@@ -32,6 +32,10 @@ pub(crate) fn change_of(op: &Op) -> Option<(&'static str, String)> {
             let nodes: Vec<String> = asked.racks.iter().map(in_rack).collect();
             ("set racks", nodes.join(", "))
         }
+        Op::DrainMaterializer(asked) => {
+            let action = if asked.undo { "cancel drain" } else { "drain" };
+            (action, format!("materializer/{}", asked.node_id))
+        }
         Op::ConfirmClocks(_) => ("confirm time", String::new()),
         Op::GroupStatus(_)
         | Op::Seat(_)

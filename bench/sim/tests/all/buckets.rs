@@ -5,7 +5,9 @@ use crate::slices::{SEED, a_replica, assert_same_digests, at};
 use bytes::Bytes;
 use dfs_fs::{Code, Fs, When, WriteOptions, source_of};
 use dfs_node::roles::view::{Keyspace, Read, View};
-use dfs_sim::{FIRST_SEED_WITH_BUCKETS, Options, Processes, quiet_with, run};
+use dfs_sim::{
+    FIRST_SEED_WITH_BUCKETS, FIRST_SEED_WITH_DRAINS, Options, Processes, quiet_with, run,
+};
 use dfs_wire::v1;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -130,6 +132,15 @@ async fn collection_waits(processes: &Processes) -> bool {
 fn seeds_with_buckets_are_good() {
     for seed in [3, 28, 30, 1121] {
         if let Err(failure) = run(FIRST_SEED_WITH_BUCKETS + seed, &Options::default()) {
+            panic!("{failure}");
+        }
+    }
+}
+
+#[test]
+fn seeds_with_drains_are_good() {
+    for seed in [3, 30] {
+        if let Err(failure) = run(FIRST_SEED_WITH_DRAINS + seed, &Options::default()) {
             panic!("{failure}");
         }
     }

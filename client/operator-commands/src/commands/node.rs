@@ -59,15 +59,19 @@ Examples:
   dfsctl node add 10.0.0.4:9010 --learner"
     )]
     Add(add::Args),
-    /// Move all data of a log unit to other units, before you remove it
+    /// Move the data and the work of a log unit or a materializer to others, before you remove it
     #[command(
-        after_help = "The unit gets no new data, and other units copy its part of the log and its files. \
+        after_help = "A log unit gets no new data, and other units copy its part of the log and its files. \
             Readers and writers are not affected. The drain continues if this command is interrupted; run it \
             again to see the progress. After the drain you can remove the unit and switch off its machine.
 
 If the primary answers, the command is refused if fewer units would remain than a policy needs, such as nine \
             for rs-6-3. The groups of such a policy count even when they hold no files any more. With --no-wait \
             the command only prints a warning, and the drain ends after you have added the missing units.
+
+A materializer leaves the replica set, and a spare takes its place if there is one. Other replicas become the \
+            primary in its place, and copy its slices and buckets while it still serves them. The command is refused if \
+            fewer materializers would remain than these have copies.
 
 Examples:
   dfsctl node drain unit/3
@@ -86,7 +90,7 @@ Examples:
 Log units: drain the unit first, unless it is away and has no data. A unit that will never come back is \
             removed with --lost: other units then copy the data that it had.
 
-Materializers: if one has the only running copy of some slices or buckets, the command first takes a snapshot \
+Materializers: drain one first if it still runs. If it has the only running copy of some slices or buckets, the command first takes a snapshot \
             of the state. The others compute that part from it.
 
 The command refuses to remove the last copy of any data, and shows what would be lost and its name. Only \

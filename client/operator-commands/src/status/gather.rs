@@ -93,6 +93,12 @@ impl Seen {
         self.status.sequencer.members.clone().unwrap_or_default()
     }
 
+    /// Counts the materializers that are not draining, also those that are away.
+    pub(crate) fn staying_materializers(&self) -> usize {
+        let all = self.status.materializers.iter();
+        all.filter(|(member, _)| !member.draining).count()
+    }
+
     /// The primary materializer, with what it answered.
     pub(crate) fn primary(&self) -> Option<(&v1::Member, &v1::MaterializerStatusAnswer)> {
         let answers = self.status.materializers.iter();

@@ -135,11 +135,12 @@ fn materializer(
     member: &v1::Member,
     answer: Option<&v1::MaterializerStatusAnswer>,
 ) -> Row {
-    let materializers = seen.status.materializers.len();
+    let materializers = seen.staying_materializers();
     let state = match answer {
         None => "silent".to_owned(),
         Some(answer) if !answer.halted.is_empty() => "halted".to_owned(),
         Some(answer) if !answer.doubt.is_empty() => "doubted".to_owned(),
+        Some(answer) if member.draining && !answer.is_primary() => "draining".to_owned(),
         Some(answer) if is_spare(member, answer, materializers) => "spare".to_owned(),
         Some(answer) => match answer.other_shard() {
             Some(shard) => format!("leads shard {shard}"),

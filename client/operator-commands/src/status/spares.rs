@@ -24,7 +24,10 @@ pub(crate) fn is_spare(
     materializers: usize,
 ) -> bool {
     let is_full = |it: &v1::Settings| (1..materializers).contains(&(it.replicas as usize));
-    !member.gone && is_outside_set(member, answer) && answer.settings.as_ref().is_some_and(is_full)
+    !member.gone
+        && !member.draining
+        && is_outside_set(member, answer)
+        && answer.settings.as_ref().is_some_and(is_full)
 }
 
 pub(crate) fn all(seen: &Seen) -> Vec<u64> {
@@ -32,7 +35,7 @@ pub(crate) fn all(seen: &Seen) -> Vec<u64> {
     let spares = all.iter().filter(|(member, answer)| {
         answer
             .as_ref()
-            .is_ok_and(|it| is_spare(member, it, all.len()))
+            .is_ok_and(|it| is_spare(member, it, seen.staying_materializers()))
     });
     spares.map(|(member, _)| member.node_id).collect()
 }
@@ -42,7 +45,7 @@ pub(super) fn line(seen: &Seen) -> Option<String> {
     let names = all(seen).into_iter().map(|id| format!("materializer/{id}"));
     let (names, count) = (
         Vec::from_iter(names).join(", "),
-        seen.status.materializers.len(),
+        seen.staying_materializers(),
     );
     // The removal of a replaced node makes room for a spare.
     let has_replaced = seen

@@ -41,6 +41,7 @@ fn needs_of(op: Option<&Op>) -> (Needs, &'static str) {
         Some(Op::UnitLoss(_) | Op::NodeLoss(_)) => (OBSERVE, "show what a removal would lose"),
         Some(Op::MoveLeadership(_)) => (OPERATE, "move the leader"),
         Some(Op::SetRacks(_)) => (OPERATE, "set racks"),
+        Some(Op::DrainMaterializer(_)) => (OPERATE, "drain a materializer"),
         Some(Op::AddLearner(_) | Op::Promote(_)) => (ADMINISTER, "add a sequencer"),
         Some(Op::Demote(_) | Op::RemoveVoter(_)) => (ADMINISTER, "remove a sequencer"),
         Some(Op::RemoveNode(_)) => (ADMINISTER, "remove a node"),

@@ -114,6 +114,7 @@ fn rows() -> Vec<(&'static str, Vec<u8>, Needs)> {
         (Op::NodeLoss(Default::default()), OBSERVE),
         (Op::MoveLeadership(Default::default()), OPERATE),
         (Op::SetRacks(Default::default()), OPERATE),
+        (Op::DrainMaterializer(Default::default()), OPERATE),
         (Op::AddLearner(Default::default()), ADMINISTER),
         (Op::Promote(Default::default()), ADMINISTER),
         (Op::Demote(Default::default()), ADMINISTER),

@@ -1,7 +1,8 @@
 //! Tests slices, and buckets of the block map, with three materializers in separate processes.
 use crate::host::{Host, problem};
-use crate::system::{System, assert_equal_trees, lsn, until};
+use crate::system::{System, assert_equal_trees, copy_directory, lsn, until};
 use serde_json::Value;
+use std::process::Stdio;
 
 const NAMES: [&str; 3] = ["one", "two", "three"];
 
@@ -238,4 +239,136 @@ fn the_last_holder_of_slices_is_removed_only_after_a_new_snapshot() {
     host.stop(&["three"]);
     host.system.steps("shard copies --wait --deadline 1m");
     read_all(&host, "without-it");
+}
+
+/// With one copy, a removal without a drain would leave files to be computed from the log.
+#[test]
+fn a_drained_primary_passes_everything_on_while_files_are_used() {
+    let mut host = divided();
+    host.system
+        .steps("shard split /tree/5; shard copies 3 --wait --deadline 1m");
+    let primary = format!(
+        "materializer/{}",
+        host.system.json("shard get 0")["node_id"]
+    );
+    let refused = host.system.refused(11, ["node", "drain", &primary]);
+    assert!(refused.contains("3 copies, and only 2 other"), "{refused}");
+    let waiting = host.system.json(&format!("node drain {primary} --no-wait"));
+    assert_eq!(waiting["drained"], false, "{waiting}");
+    assert_eq!(
+        host.system.json(&format!("node get {primary}"))["state"],
+        "draining"
+    );
+    host.system.steps(&format!(
+        "node drain {primary} --undo; shard copies 1 --wait --deadline 1m"
+    ));
+
+    let primary = format!(
+        "materializer/{}",
+        host.system.json("shard get 0")["node_id"]
+    );
+    let mut drain = host
+        .system
+        .command(["node", "drain", &primary, "--deadline", "1m"]);
+    let mut drain = drain.stdout(Stdio::null()).spawn().expect("it starts");
+    let mut rounds = 0;
+    let ended = until("the drain ends", || {
+        rounds += 1;
+        host.system.steps(&format!("touch /a; mv /a /z{rounds}"));
+        read_all(&host, &format!("round-{rounds}"));
+        drain.try_wait().expect("it has run")
+    });
+    assert!(ended.success());
+    let notes = host
+        .system
+        .run(["node", "remove", "--dry-run", &primary])
+        .stderr;
+    assert_eq!(
+        notes, "",
+        "no snapshot is needed, and nothing gets fewer copies"
+    );
+    let name = NAMES
+        .into_iter()
+        .find(|it| host.materializer(it) == primary);
+    host.stop(&[name.expect("it is one of them")]);
+    assert_eq!(host.system.json("shard copies")["short"], 0);
+    read_all(&host, "without-it");
+    host.system.ok(["node", "remove", &primary]);
+}
+
+#[test]
+fn a_spare_takes_the_place_of_a_drained_materializer() {
+    let mut host = Host::with("\"sequencer\"");
+    host.serve_with("units", "\"unit\"", "units = 3\n");
+    start(&mut host, &["one"]);
+    host.until("it runs", |it| it["health"] == "healthy");
+    let one = host.materializer("one");
+    let refused = host.system.refused(11, ["node", "drain", &one]);
+    assert!(refused.contains("no other materializer runs"), "{refused}");
+    host.system.refused(3, ["node", "drain", "materializer/99"]);
+    start(&mut host, &["two"]);
+    host.until("the spare runs", |it| {
+        it["materializers"][1]["status"]["role"] == "replica"
+    });
+    let two = host.materializer("two");
+    for (drained, heir) in [(&one, &two), (&two, &one)] {
+        host.system.steps(&format!(
+            "node drain {heir} --undo; node drain {drained} --deadline 1m"
+        ));
+        let primary = &host.system.json("shard get 0")["node_id"];
+        assert_eq!(&format!("materializer/{primary}"), heir);
+        let status = host.system.ok(["status"]);
+        assert!(
+            status.contains(" draining ") && !status.contains("spare"),
+            "{status}"
+        );
+    }
+}
+
+/// Follows "If slices cannot be computed" in the manual.
+#[test]
+fn the_store_of_a_removed_materializer_brings_its_slices_back() {
+    let mut host = divided();
+    host.system
+        .steps("rm /tree/large; shard copies 1 --wait --deadline 1m");
+    until("the log is trimmed", || {
+        host.system
+            .steps("touch /mark; log snapshot; gc run --keep 0s");
+        (host.system.json("log usage")["first_lsn"].as_u64() > Some(120)).then_some(())
+    });
+    host.stop(&["units"]);
+    for unit in 1..=3 {
+        let files = std::fs::read_dir(host.system.path(&format!("units/unit-{unit}/extents")));
+        let files = files.expect("listed").map(|it| it.expect("read").path());
+        for file in files.filter(|it| it.to_string_lossy().contains("/extents-")) {
+            std::fs::remove_file(file).expect("removed");
+        }
+    }
+    host.serve_with("units", "\"unit\"", "units = 3\n");
+    host.advice("of a snapshot");
+    let last = host.materializer("three");
+    host.system.refused(11, ["node", "remove", &last]);
+    host.system
+        .ok(["node", "remove", &last, "--give-up", "shard:0"]);
+    host.until("the advice names the steps", |it| {
+        let advice = problem(it, "the files there cannot be read").and_then(|it| it["do"].as_str());
+        advice.is_some_and(|it| it.ends_with("#if-slices-cannot-be-computed"))
+    });
+
+    start(&mut host, &["four"]);
+    host.until("it has joined", |it| it["materializers"][2].is_object());
+    host.stop(&["three", "four"]);
+    let [from, to] = ["three", "four"].map(|it| host.system.path(&format!("{it}/materializer-1")));
+    if to.exists() {
+        std::fs::remove_dir_all(&to).expect("removed");
+    }
+    copy_directory(&from, &to);
+    start(&mut host, &["four"]);
+    host.system
+        .steps("shard copies --wait --deadline 1m; log snapshot; touch /mark; log snapshot");
+    host.system.steps("get /tree rescued");
+    for number in 0..120 {
+        let read = std::fs::read_to_string(host.system.path(&format!("rescued/{number}")));
+        assert_eq!(read.expect("it is there"), format!("{number:500}"));
+    }
 }

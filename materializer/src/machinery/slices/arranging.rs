@@ -8,7 +8,7 @@ use dfs_wire::{CONTROL_SHARD, Refusal, v1};
 use tokio::time::Instant;
 
 use super::{ask, holdings};
-use crate::control::replicas::next_change;
+use crate::control::replicas::ReplicaSet;
 use crate::control::slicing::{self, Node, Piece};
 use crate::machinery::agreement::replicas;
 use crate::machinery::hub::RoleHub;
@@ -87,10 +87,10 @@ pub(super) fn has_plans(
     if map.copies == 0 || !is_control_primary(hub) {
         return Ok(false);
     }
-    let (mut new, set) = (map.clone(), state::replicas(newest, CONTROL_SHARD)?);
-    slicing::assign(&mut new, &Arranger::default().nodes(hub, &set));
-    let wanted = state::settings(newest)?.replicas as usize;
-    Ok(new != *map || next_change(&set, wanted, hub.owner.node_id, &hub.members()).is_some())
+    let (mut new, members) = (map.clone(), hub.members());
+    let set = ReplicaSet::read(newest, &state::settings(newest)?, &members)?;
+    slicing::assign(&mut new, &Arranger::default().nodes(hub, &set.nodes));
+    Ok(new != *map || set.next_change(hub.owner.node_id, &members).is_some())
 }
 
 impl Arranger {

@@ -81,7 +81,6 @@ impl<A> Shard<A> {
         }
         let now = self.now();
         let facts = ControlFacts {
-            shard: self.own.shard,
             node_id: self.own.owner.node_id,
             folded: &self.folded,
             members: &self.external.members,

@@ -1,5 +1,8 @@
-//! `dfsctl node drain`: moves the log and the files of a unit to other units.
+//! `dfsctl node drain`: moves the log and the files of a unit to other units. `materializer.rs` drains a materializer.
+mod materializer;
+
 use super::asked::Group;
+use super::named::Named;
 use super::{missing_units, named, refusals};
 use crate::following::{Late, Look, Pace, follow};
 use dfs_cli::call::Call;
@@ -16,21 +19,30 @@ use std::time::Duration;
 /// The interval between two requests for the progress.
 const ASK_EVERY: Duration = Duration::from_millis(500);
 
-fn unit(text: &str) -> Result<u64, String> {
-    match text.starts_with("materializer/") {
-        true => Err(format!(
-            "a materializer needs no drain; start its successor, and then run: dfsctl node remove {text}"
-        )),
-        false => named::unit(text),
+/// The member that is drained. A number without a role is that of a unit.
+#[derive(Clone, Copy, Debug)]
+enum Drained {
+    Unit(u64),
+    Materializer(u64),
+}
+
+fn drained(text: &str) -> Result<Drained, String> {
+    match text.parse() {
+        Ok(Named::Materializer(id)) => Ok(Drained::Materializer(id)),
+        Ok(Named::Sequencer(_) | Named::Node(_)) => Err(
+            "this command is only for units and materializers; dfsctl node list shows their names"
+                .to_owned(),
+        ),
+        _ => named::unit(text).map(Drained::Unit),
     }
 }
 
 #[derive(clap::Args, Debug)]
 pub struct Args {
-    /// The log unit: unit/3
-    #[arg(value_name = "NAME", value_parser = unit)]
-    unit: u64,
-    /// End the drain: the unit gets new data again
+    /// The member: unit/3 or materializer/7
+    #[arg(value_name = "NAME", value_parser = drained)]
+    member: Drained,
+    /// End the drain: the member gets new data again
     #[arg(long)]
     undo: bool,
     /// Do not wait for the end; run the command again to see the progress
@@ -42,10 +54,25 @@ pub struct Args {
 }
 
 pub(super) async fn run(call: &Call, args: Args) -> Outcome {
+    match args.member {
+        Drained::Unit(unit) => drain_unit(call, unit, &args).await,
+        Drained::Materializer(id) => Box::pin(materializer::drain(call, id, &args)).await,
+    }
+}
+
+fn late(name: &str, args: &Args) -> Late {
+    Late {
+        within: args.deadline,
+        what: format!("{name} is not drained yet"),
+        advice: "The drain continues. Run the command again to wait for it, or end the drain with --undo",
+    }
+}
+
+async fn drain_unit(call: &Call, unit: u64, args: &Args) -> Outcome {
     let group = Group::find(call).await?;
     let status = group.status_for_change().await?;
     let lsn = status.next_lsn.saturating_sub(1);
-    let name = format!("unit/{}", args.unit);
+    let name = format!("unit/{unit}");
     let done = |is: &str, progress: &v1::DrainProgress| {
         let fields = json!({
             "name": name, "drained": progress.has_moved_log(), "open_stripes": progress.open_stripes,
@@ -58,19 +85,19 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         call.output
             .result("NodeDrained", lsn, fields, name.as_bytes(), &line)
     };
-    check_policies(call, &group, &status, &args).await?;
+    check_policies(call, &group, &status, unit, args).await?;
     if call.options.dry_run {
         let is = match args.undo {
             true => "would get new data again",
             false => {
                 let leader = async |leader: Arc<dyn Sequencer>| leader.status().await;
-                refusals::of_drain(&group.try_with(leader).await?, args.unit)?;
+                refusals::of_drain(&group.try_with(leader).await?, unit)?;
                 "would be drained"
             }
         };
         return done(is, &v1::DrainProgress::default());
     }
-    let first = ask(&group, &args, false).await?;
+    let first = ask(&group, unit, args, false).await?;
     if args.undo {
         return done("gets new data again", &first);
     }
@@ -83,14 +110,9 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         report_every: Duration::ZERO,
         prefix: format!("{name}: "),
     };
-    let late = Late {
-        within: args.deadline,
-        what: format!("{name} is not drained yet"),
-        advice: "The drain continues. Run the command again to wait for it, or end the drain with --undo",
-    };
     let mut files = None;
-    let ended = follow(call, pace, late, async || {
-        let progress = ask(&group, &args, true).await?;
+    let ended = follow(call, pace, late(&name, args), async || {
+        let progress = ask(&group, unit, args, true).await?;
         check_draining(&name, &progress)?;
         let far = far(&mut files, &progress);
         Ok(match progress.is_over() {
@@ -107,6 +129,7 @@ async fn check_policies(
     call: &Call,
     group: &Group<'_>,
     status: &v1::GroupStatus,
+    unit: u64,
     args: &Args,
 ) -> Outcome {
     if args.undo {
@@ -116,7 +139,7 @@ async fn check_policies(
         call.messages.note("warning: if too few units remain for a policy, a mirror keeps fewer copies than its source");
         return Ok(());
     }
-    match missing_units::refusal(call, group, args.unit).await {
+    match missing_units::refusal(call, group, unit).await {
         Some(refusal) if args.no_wait => {
             let (what, why, advice) = (refusal.what, refusal.why, refusal.advice);
             let warning = format!("warning: {what}: {why}\n  do: {advice}");
@@ -125,9 +148,9 @@ async fn check_policies(
         }
         Some(refusal) => {
             let advice = format!(
-                "{}. If it is urgent, move the log and new writes away now: dfsctl node drain unit/{} --no-wait; \
+                "{}. If it is urgent, move the log and new writes away now: dfsctl node drain unit/{unit} --no-wait; \
                  while units are missing, new files with this policy get less redundancy or are refused",
-                refusal.advice, args.unit
+                refusal.advice
             );
             Err(Failure { advice, ..refusal })
         }
@@ -162,9 +185,14 @@ fn check_draining(name: &str, progress: &v1::DrainProgress) -> Outcome {
 }
 
 /// The first request begins the drain. Later ones ask only for its progress.
-async fn ask(group: &Group<'_>, args: &Args, only_progress: bool) -> Outcome<v1::DrainProgress> {
+async fn ask(
+    group: &Group<'_>,
+    unit: u64,
+    args: &Args,
+    only_progress: bool,
+) -> Outcome<v1::DrainProgress> {
     let request = v1::DrainUnitRequest {
-        unit_id: args.unit,
+        unit_id: unit,
         undo: args.undo,
         only_progress,
     };

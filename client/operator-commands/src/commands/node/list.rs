@@ -63,7 +63,7 @@ async fn spares_of(group: &Group<'_>, status: &v1::GroupStatus, rows: &[Row]) ->
         .filter(|it| status.is_of_leader() && !it.is_mirror);
     let all = known
         .flat_map(|it| &it.members)
-        .filter(|it| it.is_materializer());
+        .filter(|it| it.may_be_replica());
     let count = all.clone().count();
     let outside = all.filter(|it| !it.gone && it.replica_of.is_empty());
     let shown = outside.filter(|it| is_shown(rows, &Named::Materializer(it.node_id)));

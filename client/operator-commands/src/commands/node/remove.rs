@@ -341,7 +341,8 @@ async fn save_last_slices(call: &Call, seen: &Seen, id: u64, args: &Args) -> Out
             cause.why
         ),
         advice: format!(
-            "Fix what dfsctl status shows, or give a large state a longer --timeout. Only if its files may be lost, add --give-up {state}"
+            "Drain it first: dfsctl node drain materializer/{id}; or fix what dfsctl status shows, and give a large state a longer \
+             --timeout. Only if its files may be lost, add --give-up {state}"
         ),
         ..cause
     })

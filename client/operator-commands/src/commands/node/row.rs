@@ -17,6 +17,8 @@ pub(super) enum State {
     Learner,
     /// A materializer.
     Active,
+    /// A materializer that an operator drains, or has drained.
+    Draining,
     /// A process that waits to be added to the sequencers.
     Outside,
     Unit {
@@ -32,6 +34,7 @@ impl State {
             State::Voter => "voter",
             State::Learner => "learner",
             State::Active => "active",
+            State::Draining => "draining",
             State::Outside => "outside",
             State::Unit { word, .. } => word,
         }
@@ -296,6 +299,11 @@ fn unit(unit: &v1::UnitRef) -> Row {
 fn materializer(status: &v1::GroupStatus, member: &v1::Member) -> Row {
     let last = status.next_lsn.saturating_sub(1);
     Row {
+        state: if member.draining {
+            State::Draining
+        } else {
+            State::Active
+        },
         applied: Some(member.applied_lsn),
         lag: Some(last.saturating_sub(member.applied_lsn)),
         ..process(Named::Materializer(member.node_id), member)

@@ -98,7 +98,7 @@ pub(super) async fn run(call: &Call, args: &Args) -> Outcome {
 }
 
 fn notes(seen: &Seen, of: Divided, copies: u32) -> impl Iterator<Item = String> {
-    let (all, spares) = (seen.status.materializers.len(), spares::all(seen).len());
+    let (all, spares) = (seen.staying_materializers(), spares::all(seen).len());
     let (replicas, parts) = (possible_replicas(seen) as u64, of.parts());
     let single = (copies == 1).then(|| {
         "with one copy, the files of a materializer that fails are unavailable until it returns, or until their \

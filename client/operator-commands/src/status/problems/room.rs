@@ -42,13 +42,13 @@ pub(crate) fn unmet_settings(seen: &Seen) -> Vec<Problem> {
 /// Returns how many replicas the cluster has once all materializers have joined. Those that are away count, because
 /// they have a problem of their own.
 pub(crate) fn possible_replicas(seen: &Seen) -> usize {
-    let there = seen.status.materializers.len();
+    let there = seen.staying_materializers();
     setting(seen, Setting::ShardReplicas).map_or(there, |allowed| there.min(allowed))
 }
 
 /// `allowed` is the setting `shard_replicas`.
 fn too_few_holders(seen: &Seen, slices: &Slices<'_>, allowed: usize) -> Option<Problem> {
-    let (copies, there) = (slices.map.copies as usize, slices.shares.len());
+    let (copies, there) = (slices.map.copies as usize, seen.staying_materializers());
     let start = "start more materializers: dfsctl serve materializer --config FILE";
     let raise = format!("allow more replicas: dfsctl config set shard_replicas {copies}");
     let more = match (there < copies, allowed < copies) {
@@ -322,7 +322,7 @@ fn too_few_units(seen: &Seen, copies: usize) -> Option<Problem> {
 
 /// A single replica is no problem unless a user has asked for more than the default.
 fn too_few_replicas(seen: &Seen, wanted: usize) -> Option<Problem> {
-    let there = seen.status.materializers.len();
+    let there = seen.staying_materializers();
     let default = settings::of(Setting::ShardReplicas).default as usize;
     let have = figures::count(there as u64, "materializer has", "materializers have");
     let what = format!("only {have} the tree, and the setting shard_replicas requires {wanted}");
