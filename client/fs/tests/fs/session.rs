@@ -364,6 +364,26 @@ async fn moved_goes_to_the_new_primary_under_its_term() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_primary_that_misses_one_request_is_not_left_for_a_silent_replica() {
+    let cluster = Cluster::new();
+    cluster.state.lock().lists_primary = true;
+    let fs = cluster.fs().await;
+    fs.session().await.unwrap();
+    {
+        let mut state = cluster.state.lock();
+        let replica = 1 - state.primary;
+        state.silent[replica] = true;
+        state.fates.push_back(Fate::Drop);
+    }
+    let begun = cluster.env.now();
+    fs.mkdir(&Address::new("/new").unwrap(), None, false)
+        .await
+        .unwrap();
+    let (took, attempt) = (cluster.env.now() - begun, fs.config().attempt_timeout);
+    assert!((attempt..attempt * 3 / 2).contains(&took), "{took:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_primary_that_falls_silent_is_left_for_the_next() {
     let cluster = Cluster::new();
     let fs = cluster.fs().await;
