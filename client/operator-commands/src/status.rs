@@ -3,7 +3,7 @@
 //!
 //! - `gather.rs`, `losses.rs`: ask the members; `problems.rs`, `repairs.rs`, `drains.rs`, `health.rs`: judge the answers (pure)
 //! - `members.rs`, `removed.rs`, `stripes.rs`, `history.rs`, `formats.rs`, `mirror.rs`, `shards.rs`, `slices.rs`, `spares.rs`,
-//!   `streams.rs`, `backups.rs`: parts of the screen
+//!   `streams.rs`, `backups.rs`, `materializer_drains.rs`: parts of the screen
 //! - `json.rs`: the same in raw numbers
 mod backups;
 pub(crate) mod drains;
@@ -13,6 +13,7 @@ mod health;
 pub(crate) mod history;
 mod json;
 pub(crate) mod losses;
+pub(crate) mod materializer_drains;
 mod members;
 pub(crate) mod mirror;
 pub(crate) mod problems;
@@ -108,7 +109,10 @@ pub(crate) fn to_text(seen: &Seen, wide: bool) -> String {
     for repair in repairs::repairs(seen) {
         let _ = writeln!(text, "repair: {repair}");
     }
-    for line in removed::lines(seen).into_iter().chain(spares::line(seen)) {
+    let leaving = removed::lines(seen)
+        .into_iter()
+        .chain(materializer_drains::lines(seen));
+    for line in leaving.chain(spares::line(seen)) {
         let _ = writeln!(text, "{line}");
     }
     if let Some(line) = formats::line(seen) {

@@ -127,7 +127,7 @@ impl v1::Members {
             |it: &v1::Member| it.may_be_replica() && !it.gone && it.node_id != own.node_id;
         let removal = format!("dfsctl node remove {name}");
         let (why, advice) = match () {
-            () if asked.undo || own.draining => return Ok(()),
+            () if asked.undo => return Ok(()),
             () if self.is_mirror => (
                 "each materializer of a mirror has the whole tree, so it needs no drain".to_owned(),
                 format!("Start its successor, and then run: {removal}"),
@@ -137,15 +137,15 @@ impl v1::Members {
                     "a drain needs data format {DRAINS_MATERIALIZERS}, and the cluster has format {}",
                     self.format
                 ),
-                "Run the new build on all processes; dfsctl status names the others".to_owned(),
+                "Run the new build on all processes, also on the sequencers; dfsctl status then names those that are left".to_owned(),
             ),
             () if own.gone => (
                 "it is away, so it cannot pass anything on".to_owned(),
-                format!("Start it; or, if it is lost: {removal}"),
+                format!("Start it; or, if it is lost or was drained already: {removal}"),
             ),
-            () if !self.members.iter().any(is_heir) => (
+            () if !own.draining && !self.members.iter().any(is_heir) => (
                 "no other materializer runs that is not draining".to_owned(),
-                "Start another one first: dfsctl serve materializer --config FILE".to_owned(),
+                "Start another one first: dfsctl serve materializer --config FILE; or end another drain with --undo".to_owned(),
             ),
             () => return Ok(()),
         };

@@ -33,7 +33,7 @@ impl Replicas {
 pub(crate) struct ReplicaSet {
     pub(crate) nodes: Vec<u64>,
     pub(crate) wanted: usize,
-    /// FOLD-T7: a draining replica stays until so many others can serve.
+    /// FOLD-T7: a draining replica stays until there are so many others, and all of them can serve.
     pub(crate) heirs_min: usize,
 }
 
@@ -78,29 +78,28 @@ impl ReplicaSet {
             .iter()
             .copied()
             .filter(|node| !is_draining(members, *node));
-        if staying.clone().count() > self.wanted {
-            let mut surplus = staying.filter(|node| *node != primary);
-            let gone = surplus.clone().find(|node| is(*node, |it| it.gone));
-            return gone
-                .or_else(|| surplus.next_back())
-                .map(Duty::RemoveReplica);
+        let is_ready = |node: &u64| {
+            is(*node, |it| {
+                !it.gone && it.ready_for.contains(&CONTROL_SHARD)
+            })
+        };
+        let count = staying.clone().count();
+        if count > self.wanted {
+            let surplus = staying.filter(|node| *node != primary);
+            let least_useful =
+                surplus.max_by_key(|node| (is(*node, |it| it.gone), !is_ready(node), *node));
+            return least_useful.map(Duty::RemoveReplica);
         }
         let is_new =
             |it: &&v1::Member| !it.gone && it.may_be_replica() && !self.nodes.contains(&it.node_id);
-        if staying.clone().count() < self.wanted
+        if count < self.wanted
             && let Some(new) = members.members.iter().find(is_new)
         {
             return Some(Duty::AddReplica(new.node_id));
         }
-        let heirs = staying.filter(|node| {
-            is(*node, |it| {
-                !it.gone && it.ready_for.contains(&CONTROL_SHARD)
-            })
-        });
+        let are_ready = count >= self.heirs_min && staying.clone().all(|node| is_ready(&node));
         let draining = others.clone().find(|node| is_draining(members, *node));
-        draining
-            .filter(|_| heirs.count() >= self.heirs_min)
-            .map(Duty::RemoveReplica)
+        draining.filter(|_| are_ready).map(Duty::RemoveReplica)
     }
 }
 

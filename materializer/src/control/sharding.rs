@@ -80,7 +80,7 @@ pub(crate) fn for_status(
     Ok(map.shards.iter().map(of).collect())
 }
 
-/// Refuses to move a shard to a node that is away. The shard would lose a primary that works.
+/// Refuses to move a shard to a node that is away or draining. The shard would lose a primary that works.
 pub(crate) fn check_move(request: &v1::Mutate, members: &v1::Members) -> Result<(), Refusal> {
     let Some(Op::ChangeShards(v1::ChangeShards {
         change: Some(Change::MoveTo(to)),
@@ -88,13 +88,17 @@ pub(crate) fn check_move(request: &v1::Mutate, members: &v1::Members) -> Result<
     else {
         return Ok(());
     };
-    let is_away = |it: &v1::Member| it.node_id == to.node_id && it.gone && it.is_materializer();
-    if !members.members.iter().any(is_away) {
-        return Ok(());
-    }
-    let what = format!("cannot move shard {}", to.shard);
-    let why = format!("node {} is away", to.node_id);
-    let advice = "Start it, or choose another materializer: dfsctl node list";
+    let node_id = to.node_id;
+    let (state, step) = match members.get(node_id).filter(|it| it.is_materializer()) {
+        Some(it) if it.gone => ("away", "Start it"),
+        Some(it) if it.draining => ("draining", "End its drain with --undo"),
+        _ => return Ok(()),
+    };
+    let (what, why) = (
+        format!("cannot move shard {}", to.shard),
+        format!("node {node_id} is {state}"),
+    );
+    let advice = format!("{step}, or choose another materializer: dfsctl node list");
     Err(Refusal::new(Code::State, what, why).advice(advice))
 }
 

@@ -204,7 +204,7 @@ fn replica_set(nodes: &[u64], wanted: usize) -> ReplicaSet {
     ReplicaSet {
         nodes: nodes.to_vec(),
         wanted,
-        heirs_min: wanted,
+        heirs_min: 1,
     }
 }
 
@@ -232,7 +232,12 @@ fn a_draining_replica_leaves_when_its_successor_can_serve() {
         };
         replica_set(nodes, 2).next_change(1, &members)
     };
-    assert_eq!(change(&[1, 2], "rd"), None);
+    assert_eq!(change(&[1, 2], "rd"), Some(Duty::RemoveReplica(2)));
+    assert_eq!(
+        change(&[1, 2, 3], "rcr"),
+        Some(Duty::RemoveReplica(2)),
+        "after --undo"
+    );
     assert_eq!(change(&[1, 2], "rdc"), Some(Duty::AddReplica(3)));
     assert_eq!(change(&[1, 2, 3], "rdc"), None);
     assert_eq!(change(&[1, 2, 3], "rdg"), None);
@@ -243,6 +248,19 @@ fn a_draining_replica_leaves_when_its_successor_can_serve() {
         None,
         "another one takes over first"
     );
+}
+
+#[test]
+fn a_draining_replica_stays_while_its_slices_would_lose_a_copy() {
+    let members = v1::Members {
+        members: in_states("rd"),
+        ..v1::Members::default()
+    };
+    let set = ReplicaSet {
+        heirs_min: 2,
+        ..replica_set(&[1, 2], 2)
+    };
+    assert_eq!(set.next_change(1, &members), None);
 }
 
 /// FOLD-T7. Node 2 is the primary.

@@ -76,7 +76,8 @@ A materializer leaves the replica set, and a spare takes its place if there is o
 Examples:
   dfsctl node drain unit/3
   dfsctl node drain unit/3 --no-wait
-  dfsctl node drain unit/3 --undo         the unit gets new data again"
+  dfsctl node drain unit/3 --undo         the unit gets new data again
+  dfsctl node drain materializer/7"
     )]
     Drain(drain::Args),
     /// Remove a sequencer, a log unit or a materializer from the cluster permanently

@@ -4,7 +4,7 @@ use super::gather::is_replaced;
 use dfs_wire::roles::ShardRole;
 use dfs_wire::v1;
 
-fn is_outside_set(member: &v1::Member, answer: &v1::MaterializerStatusAnswer) -> bool {
+pub(super) fn is_outside_set(member: &v1::Member, answer: &v1::MaterializerStatusAnswer) -> bool {
     member.replica_of.is_empty() && answer.shard_role() == Some(ShardRole::Replica)
 }
 

@@ -319,7 +319,7 @@ fn a_spare_takes_the_place_of_a_drained_materializer() {
         assert_eq!(&format!("materializer/{primary}"), heir);
         let status = host.system.ok(["status"]);
         assert!(
-            status.contains(" draining ") && !status.contains("spare"),
+            status.contains(&format!("drain: {drained} is drained")) && !status.contains("spare"),
             "{status}"
         );
     }
@@ -371,4 +371,25 @@ fn the_store_of_a_removed_materializer_brings_its_slices_back() {
         let read = std::fs::read_to_string(host.system.path(&format!("rescued/{number}")));
         assert_eq!(read.expect("it is there"), format!("{number:500}"));
     }
+}
+
+#[test]
+fn a_drain_waits_for_a_replica_that_is_away_and_names_it() {
+    let mut host = divided();
+    let (two, three) = (host.materializer("two"), host.materializer("three"));
+    host.stop(&["two"]);
+    host.until("it is away", |it| it["health"] == "degraded");
+    let late = host
+        .system
+        .run(["node", "drain", &three, "--deadline", "3s"]);
+    let cause = format!("{two} is away");
+    assert!(
+        late.code == 7 && late.stderr.contains(&cause),
+        "{}",
+        late.stderr
+    );
+    read_all(&host, "meanwhile");
+    start(&mut host, &["two"]);
+    host.system
+        .steps(&format!("node drain {three} --deadline 1m; verify slices"));
 }

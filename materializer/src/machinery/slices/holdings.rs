@@ -11,7 +11,8 @@ use futures::future::join_all;
 use super::serve;
 use crate::failure::stopped;
 use crate::machinery::hub::RoleHub;
-use crate::state::{buckets, slices};
+use crate::machinery::open::view_failed;
+use crate::state::{self, buckets, slices};
 use crate::view::{ALL_BUCKETS, Buckets, KeySet, Share, all_keys};
 
 /// The others are asked this often what they store, so that one which was silent is used again.
@@ -168,4 +169,22 @@ pub(crate) async fn first_share(hub: &RoleHub) -> Share {
         share.buckets.extend(buckets::share(newest, node_id));
     }
     share
+}
+
+/// Returns how many nodes a slice or a bucket must have before this node gives it up. A draining node keeps its copy while
+/// others are missing, for example because one has failed during the move (FOLD-T7).
+pub(super) async fn holders_min(hub: &RoleHub, map: &v1::SliceMap) -> Result<usize, Refusal> {
+    if !hub
+        .members()
+        .get(hub.owner.node_id)
+        .is_some_and(|it| it.draining)
+    {
+        return Ok(1);
+    }
+    let newest = hub.published.newest()?;
+    let settings = hub.on_store(move || state::settings(&*newest)).await?;
+    Ok(map
+        .copies
+        .min(settings.map_err(view_failed)?.replicas)
+        .max(1) as usize)
 }

@@ -74,13 +74,17 @@ pub(crate) async fn run(hub: Arc<RoleHub>, view: Arc<dyn View>) {
 }
 
 /// Returns the keys that this node may give up: all their nodes follow the same map, and have them.
-fn stored_elsewhere(map: &v1::SliceMap, others: &BTreeMap<u64, v1::Holding>) -> KeySet {
+fn stored_elsewhere(
+    map: &v1::SliceMap,
+    others: &BTreeMap<u64, v1::Holding>,
+    holders_min: usize,
+) -> KeySet {
     let follows = |it: &v1::Holding| it.map.as_ref().is_some_and(|it| it.lsn == map.lsn);
     let others = others.iter().filter(|(_, it)| follows(it));
     let held: BTreeMap<_, _> = others.map(|(id, it)| (id, slices::held_in(it))).collect();
     let stored = slices::with_keys(map).filter(|(keys, slice)| {
         let has_it = |id| held.get(id).is_some_and(|held| slices::covers(held, keys));
-        !slice.node_ids.is_empty() && slice.node_ids.iter().all(has_it)
+        slice.node_ids.len() >= holders_min && slice.node_ids.iter().all(has_it)
     });
     stored.map(|(keys, _)| keys).collect()
 }
@@ -154,7 +158,11 @@ impl Keeper {
             return Ok(true);
         }
         let others = holdings::of_all(&self.store.hub).await;
-        let unneeded = stored_elsewhere(map, &others);
+        let unneeded = stored_elsewhere(
+            map,
+            &others,
+            holdings::holders_min(&self.store.hub, map).await?,
+        );
         let surplus: KeySet = self.store.part()?.held.intersection(&unneeded).collect();
         if !surplus.is_empty() {
             self.deleter.littered.extend(surplus.iter().cloned());

@@ -32,7 +32,11 @@ pub(super) struct OwnBuckets {
 }
 
 /// Returns the buckets that this node may give up: all their nodes follow the same map, and have them.
-fn stored_elsewhere(map: &v1::SliceMap, others: &BTreeMap<u64, v1::Holding>) -> Buckets {
+fn stored_elsewhere(
+    map: &v1::SliceMap,
+    others: &BTreeMap<u64, v1::Holding>,
+    holders_min: usize,
+) -> Buckets {
     let follows = |it: &&v1::Holding| it.bucket_map.as_ref().is_some_and(|it| it.lsn == map.lsn);
     let stored = (0..=u8::MAX).zip(&map.slices).filter(|(bucket, slice)| {
         let has_it = |id| {
@@ -41,7 +45,7 @@ fn stored_elsewhere(map: &v1::SliceMap, others: &BTreeMap<u64, v1::Holding>) -> 
                 .filter(follows)
                 .is_some_and(|it| it.buckets.contains(bucket))
         };
-        !slice.node_ids.is_empty() && slice.node_ids.iter().all(has_it)
+        slice.node_ids.len() >= holders_min && slice.node_ids.iter().all(has_it)
     });
     stored.map(|(bucket, _)| bucket).collect()
 }
@@ -61,7 +65,8 @@ impl OwnBuckets {
     pub(super) async fn round(&mut self, map: &v1::SliceMap) -> Result<bool, Refusal> {
         let hub = self.store.hub.clone();
         let others = holdings::of_all(&hub).await;
-        let surplus = &stored_elsewhere(map, &others) & &self.store.part()?.buckets;
+        let unneeded = stored_elsewhere(map, &others, holdings::holders_min(&hub, map).await?);
+        let surplus = &unneeded & &self.store.part()?.buckets;
         if !surplus.is_empty() {
             self.is_littered = true;
             let change = PartChange::Buckets(BucketMove::GiveUp(surplus));

@@ -113,7 +113,9 @@ impl<A> Shard<A> {
                 if let Some(load) = &load {
                     self.control.sharding.heard(load, now_us);
                 }
-                let able = sharding::able_nodes(&self.folded, &self.external.members)?;
+                let members = &self.external.members;
+                let mut able = sharding::able_nodes(&self.folded, members)?;
+                able.retain(|node| members.get(*node).is_some_and(|it| !it.draining));
                 let change = self.control.sharding.look(map, &able, now_us);
                 change.map(ShardDuty::Change)
             }

@@ -3,7 +3,7 @@ mod materializer;
 
 use super::asked::Group;
 use super::named::Named;
-use super::{missing_units, named, refusals};
+use super::{list, missing_units, named, refusals};
 use crate::following::{Late, Look, Pace, follow};
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
@@ -19,29 +19,23 @@ use std::time::Duration;
 /// The interval between two requests for the progress.
 const ASK_EVERY: Duration = Duration::from_millis(500);
 
-/// The member that is drained. A number without a role is that of a unit.
-#[derive(Clone, Copy, Debug)]
-enum Drained {
-    Unit(u64),
-    Materializer(u64),
-}
-
-fn drained(text: &str) -> Result<Drained, String> {
+/// A number without a role is that of a unit.
+fn member(text: &str) -> Result<Named, String> {
     match text.parse() {
-        Ok(Named::Materializer(id)) => Ok(Drained::Materializer(id)),
         Ok(Named::Sequencer(_) | Named::Node(_)) => Err(
             "this command is only for units and materializers; dfsctl node list shows their names"
                 .to_owned(),
         ),
-        _ => named::unit(text).map(Drained::Unit),
+        Ok(named @ (Named::Materializer(_) | Named::Address(_))) => Ok(named),
+        _ => named::unit(text).map(Named::Unit),
     }
 }
 
 #[derive(clap::Args, Debug)]
 pub struct Args {
-    /// The member: unit/3 or materializer/7
-    #[arg(value_name = "NAME", value_parser = drained)]
-    member: Drained,
+    /// The member: unit/N, materializer/N, or the address of a process with one role
+    #[arg(value_name = "NAME", value_parser = member)]
+    member: Named,
     /// End the drain: the member gets new data again
     #[arg(long)]
     undo: bool,
@@ -54,9 +48,21 @@ pub struct Args {
 }
 
 pub(super) async fn run(call: &Call, args: Args) -> Outcome {
-    match args.member {
-        Drained::Unit(unit) => drain_unit(call, unit, &args).await,
-        Drained::Materializer(id) => Box::pin(materializer::drain(call, id, &args)).await,
+    let member = match &args.member {
+        address @ Named::Address(_) => {
+            let status = Group::find(call).await?.status_for_change().await?;
+            list::one(call, &status, address).await?.name
+        }
+        member => member.clone(),
+    };
+    match member {
+        Named::Unit(unit) => drain_unit(call, unit, &args).await,
+        Named::Materializer(id) => Box::pin(materializer::drain(call, id, &args)).await,
+        other => Err(Failure::usage(
+            format!("cannot drain {other}"),
+            "it is no unit and no materializer",
+            "dfsctl node list shows their names",
+        )),
     }
 }
 

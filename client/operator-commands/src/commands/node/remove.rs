@@ -277,7 +277,7 @@ async fn check_loss(group: &Group<'_>, name: &Named, args: &Args) -> Outcome<v1:
         }
         return Ok(loss);
     };
-    let (why, advice) = explain(risk);
+    let (why, advice) = explain(risk, id);
     let may_continue = match &args.give_up {
         Some(given) => *given == state,
         None => stdin().is_terminal(),
@@ -298,12 +298,14 @@ async fn check_loss(group: &Group<'_>, name: &Named, args: &Args) -> Outcome<v1:
 }
 
 /// Returns the reason and the advice for a refused removal.
-fn explain(risk: Irreplaceable) -> (String, String) {
+fn explain(risk: Irreplaceable, id: u64) -> (String, String) {
     match risk {
         Irreplaceable::Known(why) => {
-            let advice = "Start the log units that dfsctl status names. If they are lost, start this materializer with \
-                          its directory, and run this twice: dfsctl log snapshot";
-            (why, advice.to_owned())
+            let advice = format!(
+                "Start the log units that dfsctl status names. If their data is lost, start this materializer with its directory, \
+                 and run this twice: dfsctl log snapshot. With slices, you can also drain it: dfsctl node drain materializer/{id}"
+            );
+            (why, advice)
         }
         Irreplaceable::Unchecked(why) => {
             let advice = format!(

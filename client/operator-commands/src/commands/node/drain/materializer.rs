@@ -4,7 +4,9 @@ use crate::commands::node::asked::{Group, of_members};
 use crate::following::{Look, Pace, follow};
 use crate::status::Seen;
 use crate::status::gather::gather;
-use crate::status::slices::Slices;
+use crate::status::materializer_drains::{
+    Shortage, awaited, drained, heirs, replicas_wanted, shortage,
+};
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
@@ -13,6 +15,15 @@ use dfs_wire::v1;
 use dfs_wire::v1::admin_request::Op;
 use serde_json::json;
 use std::time::Duration;
+
+/// The result of the command.
+enum Reached {
+    Undone,
+    /// A dry run has found no obstacle.
+    Possible,
+    WaitsFor(String),
+    Drained,
+}
 
 pub(super) async fn drain(call: &Call, node_id: u64, args: &Args) -> Outcome {
     let group = Group::find(call).await?;
@@ -23,53 +34,43 @@ pub(super) async fn drain(call: &Call, node_id: u64, args: &Args) -> Outcome {
         call.options.dry_run,
     );
     let asked = v1::DrainMaterializer { node_id, undo };
-    let done = |is: &str, is_drained: bool, waits_for: &str| {
-        let fields = json!({ "name": name, "drained": is_drained, "waits_for": waits_for, "dry_run": dry_run });
-        let lsn = status.next_lsn.saturating_sub(1);
-        call.output.result(
-            "MaterializerDrained",
-            lsn,
-            fields,
-            name.as_bytes(),
-            &format!("{name} {is}"),
-        )
-    };
     // Only the leader knows who is away, and it checks the real request again.
-    if let Some(members) = status.members.as_ref().filter(|_| status.is_of_leader()) {
+    let members = status.members.clone().unwrap_or_default();
+    if status.is_of_leader() {
         members.check_drain(asked).map_err(of_members)?;
     }
+    let member = members.get(node_id).cloned().unwrap_or_default();
+    let is_idle = undo && status.is_of_leader() && !member.draining;
     if !undo {
-        check_copies(call, &look(&group).await?, node_id, args)?;
+        check_heirs(call, &look(&group).await?, node_id, args)?;
     }
-    if dry_run {
-        return done(
-            if undo {
-                "could be a replica again"
-            } else {
-                "would be drained"
-            },
-            false,
-            "",
-        );
+    if !dry_run && !is_idle {
+        group.ask(Op::DrainMaterializer(asked)).await?;
     }
-    group.ask(Op::DrainMaterializer(asked)).await?;
-    if undo {
-        return done("can be a replica again", false, "");
-    }
-    if !args.no_wait {
-        wait(&group, node_id, &name, args).await?;
-    } else if let Some(waits_for) = awaited(&look(&group).await?, node_id) {
-        return done(
-            &format!("is draining: waits for {waits_for}"),
-            false,
-            &waits_for,
-        );
-    }
-    done(
-        &format!("is drained; to remove it: dfsctl node remove {name}"),
-        true,
-        "",
-    )
+    let reached = match () {
+        () if undo => Reached::Undone,
+        () if dry_run => Reached::Possible,
+        () if args.no_wait => {
+            awaited(&look(&group).await?, node_id).map_or(Reached::Drained, Reached::WaitsFor)
+        }
+        () => wait(&group, node_id, &name, args)
+            .await
+            .map(|()| Reached::Drained)?,
+    };
+    let (is, waits_for) = match &reached {
+        Reached::Undone if is_idle => ("is not draining; nothing was changed".to_owned(), ""),
+        Reached::Undone if dry_run => ("could be a replica again".to_owned(), ""),
+        Reached::Undone => ("can be a replica again".to_owned(), ""),
+        Reached::Possible => ("would be drained".to_owned(), ""),
+        Reached::WaitsFor(what) => (format!("is draining: waits for {what}"), what.as_str()),
+        Reached::Drained => (drained(&member), ""),
+    };
+    let is_drained = matches!(reached, Reached::Drained);
+    let fields =
+        json!({ "name": name, "drained": is_drained, "waits_for": waits_for, "dry_run": dry_run });
+    let (lsn, line) = (status.next_lsn.saturating_sub(1), format!("{name} {is}"));
+    call.output
+        .result("MaterializerDrained", lsn, fields, name.as_bytes(), &line)
 }
 
 async fn look(group: &Group<'_>) -> Outcome<Seen> {
@@ -97,82 +98,30 @@ async fn wait(group: &Group<'_>, node_id: u64, name: &str, args: &Args) -> Outco
 }
 
 /// Refuses to wait for a drain that cannot end. With `--no-wait` it only warns, because the caller may add a materializer next.
-fn check_copies(call: &Call, seen: &Seen, node_id: u64, args: &Args) -> Outcome {
-    let Some(why) = lacking_heirs(seen, node_id) else {
-        return Ok(());
-    };
-    if args.no_wait {
-        call.messages
-            .note(&format!("warning: the drain cannot end yet: {why}"));
+fn check_heirs(call: &Call, seen: &Seen, node_id: u64, args: &Args) -> Outcome {
+    if awaited(seen, node_id).is_none() {
         return Ok(());
     }
-    let advice = "Start another one first: dfsctl serve materializer --config FILE; or lower the number with dfsctl shard copies";
-    Err(Failure::new(
-        Exit::State,
-        format!("cannot drain materializer/{node_id}"),
-        why,
-        advice,
-    ))
-}
-
-/// Says why too few other materializers run for the copies of the slices or of the buckets.
-fn lacking_heirs(seen: &Seen, node_id: u64) -> Option<String> {
-    let slices = Slices::all(seen).max_by_key(|it| it.map.copies)?;
-    let members = seen.members();
-    let is_heir = |it: &&v1::Member| it.may_be_replica() && !it.gone && it.node_id != node_id;
-    let heirs = members.members.iter().filter(is_heir).count();
-    // The cluster has no more copies than replicas.
-    let allowed = seen
-        .primary()
-        .and_then(|(_, it)| it.settings)
-        .map_or(u32::MAX, |it| it.replicas);
-    let copies = slices.map.copies.min(allowed) as usize;
-    let is_replica = members
-        .get(node_id)
-        .is_some_and(|it| !it.replica_of.is_empty());
-    (is_replica && heirs < copies).then(|| {
-        let heirs = figures::count(heirs as u64, "other materializer", "other materializers");
-        format!(
-            "the {} have {copies} copies, and only {heirs} could store them",
-            slices.of.parts()
-        )
-    })
-}
-
-/// Returns what the drain waits for. `None`: it has ended.
-fn awaited(seen: &Seen, node_id: u64) -> Option<String> {
-    let members = seen.members();
-    let Some((primary, _)) = seen.primary().filter(|_| seen.is_led()) else {
-        return Some("a primary; dfsctl status says why there is none".to_owned());
-    };
-    if primary.node_id == node_id {
-        return Some(
-            "a replica that has caught up and has free space, to become the primary".to_owned(),
-        );
+    let heirs = heirs(seen, node_id);
+    match shortage(seen, node_id) {
+        Some(Shortage { why, advice }) if !args.no_wait => {
+            let what = match seen.members().get(node_id).is_some_and(|it| it.draining) {
+                true => format!("materializer/{node_id} is draining, but cannot finish"),
+                false => format!("cannot drain materializer/{node_id}"),
+            };
+            return Err(Failure::new(Exit::State, what, why, advice));
+        }
+        Some(Shortage { why, advice }) => call.messages.warning(&format!(
+            "warning: the drain cannot end yet: {why}\n  do: {advice}"
+        )),
+        None if replicas_wanted(seen).is_some_and(|wanted| heirs < wanted) => {
+            let remain = figures::count(heirs as u64, "replica remains", "replicas remain");
+            call.messages
+                .note(&format!("no spare can take its place, so only {remain}"));
+        }
+        None => {}
     }
-    if let Some(why) = lacking_heirs(seen, node_id) {
-        return Some(format!("another materializer: {why}"));
-    }
-    // The sequencer may have forgotten the shards of a member that is away.
-    if members.get(node_id).is_some_and(|it| it.gone) {
-        return Some("its process, which is away; start it, or remove it".to_owned());
-    }
-    if members
-        .get(node_id)
-        .is_some_and(|it| !it.replica_of.is_empty())
-    {
-        return Some("other replicas to catch up".to_owned());
-    }
-    let is_moving = |it: &Slices<'_>| {
-        !it.are_settled()
-            || it
-                .map
-                .slices
-                .iter()
-                .any(|it| it.node_ids.contains(&node_id))
-    };
-    let moving = Slices::all(seen).find(is_moving)?;
-    Some(format!("the {}: {}", moving.of.parts(), moving.line()))
+    Ok(())
 }
 
 /// Fails if somebody else has ended the drain.

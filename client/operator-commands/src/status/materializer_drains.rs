@@ -1,0 +1,142 @@
+//! Finds out how far the drain of a materializer has come, and what it waits for (FOLD-T7). Pure.
+use super::Seen;
+use super::slices::Slices;
+use super::spares::is_outside_set;
+use dfs_cli::figures;
+use dfs_wire::{CONTROL_SHARD, Refusal, v1};
+
+const START_ANOTHER: &str = "Start another one first: dfsctl serve materializer --config FILE";
+
+/// The reason why too few materializers would remain.
+pub(crate) struct Shortage {
+    pub(crate) why: String,
+    pub(crate) advice: String,
+}
+
+/// Returns a line for each draining materializer. A drain is no problem, because an operator has asked for it.
+pub(super) fn lines(seen: &Seen) -> Vec<String> {
+    let all = seen.status.materializers.iter().map(|(member, _)| member);
+    let line = |member: &v1::Member| {
+        let name = format!("materializer/{}", member.node_id);
+        let state = match awaited(seen, member.node_id) {
+            Some(awaited) => format!("waits for {awaited}"),
+            None => drained(member),
+        };
+        format!("drain: {name} {state}; to use it again: dfsctl node drain {name} --undo")
+    };
+    all.filter(|it| it.draining).map(line).collect()
+}
+
+/// Describes the end of a drain. `node remove` removes a whole process.
+pub(crate) fn drained(member: &v1::Member) -> String {
+    match member.roles.len() {
+        1 => format!(
+            "is drained; to remove it: dfsctl node remove materializer/{}",
+            member.node_id
+        ),
+        _ => "is drained; its process still runs other roles".to_owned(),
+    }
+}
+
+/// Counts the materializers that could be replicas without this one, also those that are away.
+pub(crate) fn heirs(seen: &Seen, node_id: u64) -> usize {
+    let all = seen.status.materializers.iter();
+    all.filter(|(it, _)| !it.draining && it.node_id != node_id)
+        .count()
+}
+
+/// Returns the setting `shard_replicas`, if the primary has answered.
+pub(crate) fn replicas_wanted(seen: &Seen) -> Option<usize> {
+    Some(seen.primary()?.1.settings?.replicas as usize)
+}
+
+/// Returns why the drain cannot end without a further materializer.
+pub(crate) fn shortage(seen: &Seen, node_id: u64) -> Option<Shortage> {
+    let heirs = heirs(seen, node_id);
+    let more = match heirs + 1 < seen.status.materializers.len() {
+        true => format!("{START_ANOTHER}; or end another drain with --undo"),
+        false => START_ANOTHER.to_owned(),
+    };
+    if heirs == 0 {
+        let why = "no other materializer is left that is not draining".to_owned();
+        return Some(Shortage { why, advice: more });
+    }
+    let slices = Slices::all(seen).max_by_key(|it| it.map.copies)?;
+    // The cluster has no more copies than replicas.
+    let copies = (slices.map.copies as usize).min(replicas_wanted(seen)?);
+    (heirs < copies).then(|| {
+        let (parts, heirs) = (
+            slices.of.parts(),
+            figures::count(heirs as u64, "other materializer", "other materializers"),
+        );
+        Shortage {
+            why: format!("the {parts} have {copies} copies, and only {heirs} could store them"),
+            advice: format!("{more}; or lower the copies: {} N", slices.of.command()),
+        }
+    })
+}
+
+/// Returns what the drain waits for. `None`: the materializer has nothing left to pass on.
+pub(crate) fn awaited(seen: &Seen, node_id: u64) -> Option<String> {
+    if seen.members().get(node_id).is_some_and(|it| it.gone) {
+        return Some("its process, which is away: start it, or remove it".to_owned());
+    }
+    let step = step(seen, node_id)?;
+    let all = seen.status.materializers.iter();
+    let mut needed = all.filter(|(it, _)| !it.draining || it.node_id == node_id);
+    Some(match shortage(seen, node_id) {
+        Some(shortage) => format!("another materializer: {}", shortage.why),
+        None => match needed
+            .find_map(|(member, reply)| Some((member.node_id, trouble(member, reply)?)))
+        {
+            Some((id, trouble)) => format!("{step}; materializer/{id} {trouble}"),
+            None => step,
+        },
+    })
+}
+
+/// Returns the next step of the drain that is not done.
+fn step(seen: &Seen, node_id: u64) -> Option<String> {
+    let Some((primary, _)) = seen.primary().filter(|_| seen.is_led()) else {
+        return Some("a primary".to_owned());
+    };
+    if primary.node_id == node_id {
+        return Some(
+            "a replica that has caught up and has free space, to become the primary".to_owned(),
+        );
+    }
+    // A role that is starting reports no shards, although it may be a replica.
+    let mut all = seen.status.materializers.iter();
+    let is_outside = all.any(|(member, reply)| {
+        member.node_id == node_id && reply.as_ref().is_ok_and(|it| is_outside_set(member, it))
+    });
+    if !is_outside {
+        return Some("all other replicas to be ready".to_owned());
+    }
+    let is_named = |it: &v1::Slice| it.node_ids.contains(&node_id);
+    let moving =
+        Slices::all(seen).find(|it| !it.are_settled() || it.map.slices.iter().any(is_named))?;
+    Some(format!(
+        "the {} to move; {} shows how far they are",
+        moving.of.parts(),
+        moving.of.command()
+    ))
+}
+
+/// Says why a materializer holds a drain up, and what helps.
+fn trouble(
+    member: &v1::Member,
+    reply: &Result<v1::MaterializerStatusAnswer, Refusal>,
+) -> Option<&'static str> {
+    let is_behind =
+        member.replica_of.contains(&CONTROL_SHARD) && !member.ready_for.contains(&CONTROL_SHARD);
+    match reply {
+        _ if member.gone => Some("is away: start it, or remove it"),
+        Err(_) => Some("does not answer"),
+        Ok(it) if !it.halted.is_empty() || !it.doubt.is_empty() => {
+            Some("has halted, or doubts its state")
+        }
+        Ok(it) if it.full => Some("has a full disk"),
+        Ok(_) => is_behind.then_some("is catching up"),
+    }
+}
