@@ -140,6 +140,13 @@ impl Processes {
         self.cluster.network.slow_down(&[CLIENTS[client]], by);
     }
 
+    /// Does the same for a unit, by its place in the cluster. Returns false if there is no such unit.
+    pub fn slow_unit(&self, unit: usize, by: Duration) -> bool {
+        let name = self.cluster.units().get(unit..=unit);
+        self.cluster.network.slow_down(name.unwrap_or_default(), by);
+        name.is_some()
+    }
+
     /// Waits until all processes use the newest format.
     pub async fn until_newest_format(&self) {
         for _ in 0..FORMAT_TICKS_MAX {

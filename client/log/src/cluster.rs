@@ -22,6 +22,7 @@ mod line;
 mod reader;
 mod retry;
 mod scan;
+mod slow_units;
 mod unit_stream;
 mod verdicts;
 

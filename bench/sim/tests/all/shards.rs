@@ -283,3 +283,29 @@ fn a_retention_ends_in_time_on_a_shard_whose_primary_has_started_late() {
         fs.remove(&at("d/q/k"), false).await.unwrap();
     });
 }
+
+/// Each primary reads the frames of the other shards from one unit (LOG-R3).
+#[test]
+fn one_slow_unit_does_not_slow_the_shards_down() {
+    const SLOWER: Duration = Duration::from_millis(100);
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        divide(&processes, &fs).await;
+        let mut unit = 0;
+        while processes.slow_unit(unit, SLOWER) {
+            let mut times = Vec::new();
+            for round in 0..15 {
+                for shard in ["a", "i", "r"] {
+                    let begun = fs.env().now();
+                    put(&fs, &format!("d/{shard}-{unit}-{round}"), 1)
+                        .await
+                        .unwrap();
+                    times.push(fs.env().now() - begun);
+                }
+            }
+            let slow = times[30..].iter().filter(|it| **it > SLOWER).count();
+            assert!(slow <= 1, "unit {unit}: {times:?}");
+            unit += 1;
+        }
+        assert!(unit >= 3);
+    });
+}

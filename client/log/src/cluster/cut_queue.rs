@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::task::{Context, Waker};
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use crate::shared_log::{FrameAt, Lsn};
 
@@ -15,6 +16,8 @@ const OWN_BYTES_MAX: usize = 32 << 20;
 /// An applied cut in the form that followers need.
 pub(super) struct CutEvent {
     pub(super) log_time_us: u64,
+    /// When it arrived in this process.
+    pub(super) heard_at: Instant,
     /// In rising order of LSNs, without gaps.
     pub(super) segments: Vec<Segment>,
     own_bytes: usize,
@@ -33,13 +36,14 @@ pub(super) struct Segment {
 }
 
 impl CutEvent {
-    pub(super) fn new(log_time_us: u64, segments: Vec<Segment>) -> CutEvent {
+    pub(super) fn new(log_time_us: u64, heard_at: Instant, segments: Vec<Segment>) -> CutEvent {
         let own = segments
             .iter()
             .flat_map(|segment| segment.own.iter().flatten());
         let own_bytes = own.map(|frame| frame.frame.bytes().len()).sum();
         CutEvent {
             log_time_us,
+            heard_at,
             segments,
             own_bytes,
         }

@@ -360,7 +360,7 @@ impl CutHub {
                 );
                 return Err(Refusal::new(Code::Unavailable, "stream of cuts", why));
             }
-            state.apply(cut)?
+            state.apply(cut, self.env.now())?
         };
         for (lane, settled) in settled {
             lane.answer(settled);
@@ -445,7 +445,7 @@ impl State {
 
     /// Applies a cut. Followers receive it before the callers are answered, so that the fold is already awake when a
     /// caller reads its own write.
-    fn apply(&mut self, cut: &v1::Cut) -> Result<Vec<(Arc<Lane>, Settled)>, Refusal> {
+    fn apply(&mut self, cut: &v1::Cut, now: Instant) -> Result<Vec<(Arc<Lane>, Settled)>, Refusal> {
         cut.lanes.iter().try_for_each(|run| self.check_run(run))?;
         if cut.lanes.iter().any(|run| !self.finding.has_room(run.lane)) {
             let why = "missing records of a lane have not been found yet";
@@ -491,7 +491,7 @@ impl State {
             next_lsn: first_lsn,
             log_time_us,
         });
-        let event = Arc::new(CutEvent::new(log_time_us, segments));
+        let event = Arc::new(CutEvent::new(log_time_us, now, segments));
         self.followers().for_each(|queue| queue.push(&event));
         if disagreed {
             // Scans that leave this lane out would miss its records from now on.

@@ -59,6 +59,8 @@ struct Tail {
     expected: u64,
     counted: u64,
     idle_cuts: u32,
+    /// The follower has waited for the unit to return the current segment.
+    has_waited: bool,
 }
 
 impl Source for Reader {
@@ -230,7 +232,7 @@ impl Reader {
             };
             while let Some(segment) = cut.segments.get(self.segments_done) {
                 if segment.last_lsn >= self.next {
-                    match self.poll_segment(cx, segment) {
+                    match self.poll_segment(cx, &cut, segment) {
                         Ok(true) => {}
                         // LOG-R4: this LSN was returned already. A new scan begins after it.
                         Err(lost) if lost.code() == Code::Lost && lost.get().lsn < self.next => {
@@ -254,7 +256,12 @@ impl Reader {
     }
 
     /// Returns false if the stripe has not answered yet.
-    fn poll_segment(&mut self, cx: &mut Context<'_>, segment: &Segment) -> Result<bool, Refusal> {
+    fn poll_segment(
+        &mut self,
+        cx: &mut Context<'_>,
+        cut: &CutEvent,
+        segment: &Segment,
+    ) -> Result<bool, Refusal> {
         let own = if self.own { segment.own.as_ref() } else { None };
         if let Some(frames) = own {
             if let Some(tail) = self.tails.get_mut(&segment.stripe) {
@@ -275,7 +282,11 @@ impl Reader {
                 let tail = self.tails.get_mut(&segment.stripe).expect("just opened");
                 let (through, frames) = tail.read(cx, segment)?;
                 if through < self.next {
+                    tail.has_waited = true;
                     return Ok(false);
+                }
+                if std::mem::take(&mut tail.has_waited) {
+                    tail.scan.note_wait(cut.heard_at);
                 }
                 frames.into_iter().for_each(|at| self.give(at));
                 self.next = through + 1;
@@ -315,6 +326,7 @@ impl Reader {
             expected: 0,
             counted: 0,
             idle_cuts: 0,
+            has_waited: false,
         };
         self.tails.insert(stripe, tail);
         Ok(())

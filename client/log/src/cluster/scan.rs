@@ -1,4 +1,4 @@
-//! Scans one stripe, and changes to the next unit when one is damaged, late or away (LOG-R3).
+//! Scans one stripe, and changes to the next unit when one is damaged, late, slow or away (LOG-R3).
 use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
@@ -12,9 +12,11 @@ use dfs_rpc::roles::Answers;
 use dfs_wire::frame::Frame;
 use dfs_wire::{Code, Refusal, v1};
 use futures::Stream;
+use tokio::time::Instant;
 
 use super::hub::{CutHub, holders};
 use super::retry;
+use super::slow_units::SlowUnits;
 use super::verdicts::{Verdict, Verdicts};
 use crate::shared_log::{FrameAt, Lsn};
 
@@ -67,6 +69,7 @@ pub(super) struct StripeScan {
     verdicts: Verdicts,
     /// A follower waits for everything up to here.
     needed: Lsn,
+    slow_units: SlowUnits,
 }
 
 enum State {
@@ -119,6 +122,7 @@ impl StripeScan {
             failures: 0,
             verdicts: Verdicts::default(),
             needed: 0,
+            slow_units: SlowUnits::default(),
         }
     }
 
@@ -158,6 +162,28 @@ impl StripeScan {
         (self.covered, self.state) = (through, State::Idle);
         (self.late, self.failures) = (None, 0);
         self.verdicts.clear();
+    }
+
+    /// Notes that the unit has answered for a cut that arrived at this time. Changes to another one if it is always slow.
+    pub(super) fn note_wait(&mut self, cut_at: Instant) {
+        let now = self.hub.env.now();
+        if !self.slow_units.note(self.asked, now - cut_at, now) {
+            return;
+        }
+        let stripe = self.heard();
+        let units = holders(&stripe)
+            .filter(|it| it.state() != v1::UnitState::Dead)
+            .map(|it| it.unit_id);
+        let faster = self.slow_units.choose(self.asked, units, now);
+        if let Some(turn) = holders(&stripe).position(|it| Some(it.unit_id) == faster) {
+            tracing::debug!(
+                stripe = stripe.stripe,
+                unit = self.asked,
+                "leaving a slow unit"
+            );
+            self.hub.note_late(self.asked);
+            (self.state, self.late, self.turn) = (State::Idle, None, turn);
+        }
     }
 
     fn has_ended(&self) -> bool {
