@@ -5,10 +5,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use dfs_wire::{Code, Refusal, Tag};
+use tokio::time::Instant;
 
 use super::cut_queue::{CutEvent, CutQueue, Segment};
 use super::hub::{CutHub, Known};
 use super::scan::{Answered, StripeScan, Wanted};
+use super::slow_units::Wait;
 use crate::follower::Source;
 use crate::shared_log::{Batch, Event, Follow, FrameAt, Lsn, wants};
 
@@ -59,8 +61,8 @@ struct Tail {
     expected: u64,
     counted: u64,
     idle_cuts: u32,
-    /// The follower has waited for the unit to return the current segment.
-    has_waited: bool,
+    /// Since when the follower has waited for the unit to return the current segment.
+    waiting_since: Option<Instant>,
 }
 
 impl Source for Reader {
@@ -282,11 +284,16 @@ impl Reader {
                 let tail = self.tails.get_mut(&segment.stripe).expect("just opened");
                 let (through, frames) = tail.read(cx, segment)?;
                 if through < self.next {
-                    tail.has_waited = true;
+                    tail.waiting_since.get_or_insert_with(|| self.hub.env.now());
                     return Ok(false);
                 }
-                if std::mem::take(&mut tail.has_waited) {
-                    tail.scan.note_wait(cut.heard_at);
+                if let Some(begun) = tail.waiting_since.take() {
+                    let (cut_at, ended) = (cut.heard_at, self.hub.env.now());
+                    tail.scan.note_wait(Wait {
+                        cut_at,
+                        begun,
+                        ended,
+                    });
                 }
                 frames.into_iter().for_each(|at| self.give(at));
                 self.next = through + 1;
@@ -326,7 +333,7 @@ impl Reader {
             expected: 0,
             counted: 0,
             idle_cuts: 0,
-            has_waited: false,
+            waiting_since: None,
         };
         self.tails.insert(stripe, tail);
         Ok(())

@@ -12,11 +12,10 @@ use dfs_rpc::roles::Answers;
 use dfs_wire::frame::Frame;
 use dfs_wire::{Code, Refusal, v1};
 use futures::Stream;
-use tokio::time::Instant;
 
 use super::hub::{CutHub, holders};
 use super::retry;
-use super::slow_units::SlowUnits;
+use super::slow_units::{SlowUnits, Wait};
 use super::verdicts::{Verdict, Verdicts};
 use crate::shared_log::{FrameAt, Lsn};
 
@@ -164,24 +163,26 @@ impl StripeScan {
         self.verdicts.clear();
     }
 
-    /// Notes that the unit has answered for a cut that arrived at this time. Changes to another one if it is always slow.
-    pub(super) fn note_wait(&mut self, cut_at: Instant) {
-        let now = self.hub.env.now();
-        if !self.slow_units.note(self.asked, now - cut_at, now) {
+    /// Notes a wait for the unit, and changes to another one if it is always slow.
+    pub(super) fn note_wait(&mut self, wait: Wait) {
+        if !self.slow_units.note(self.asked, wait) {
             return;
         }
         let stripe = self.heard();
-        let units = holders(&stripe)
-            .filter(|it| it.state() != v1::UnitState::Dead)
-            .map(|it| it.unit_id);
-        let faster = self.slow_units.choose(self.asked, units, now);
+        // A unit of this process is only as slow as the follower itself.
+        if holders(&stripe).any(|it| it.unit_id == self.asked && it.node_id == self.hub.node_id()) {
+            return;
+        }
+        let may_answer =
+            |it: &&v1::UnitRef| it.state() != v1::UnitState::Dead && !self.hub.was_late(it.unit_id);
+        let units = holders(&stripe).filter(may_answer).map(|it| it.unit_id);
+        let faster = self.slow_units.choose(self.asked, units, wait.ended);
         if let Some(turn) = holders(&stripe).position(|it| Some(it.unit_id) == faster) {
             tracing::debug!(
                 stripe = stripe.stripe,
                 unit = self.asked,
                 "leaving a slow unit"
             );
-            self.hub.note_late(self.asked);
             (self.state, self.late, self.turn) = (State::Idle, None, turn);
         }
     }

@@ -9,13 +9,22 @@ use tokio::time::Instant;
 
 /// A healthy unit gets a cut at the same time as the follower, and answers within a millisecond or two.
 const SLOW_FROM: Duration = Duration::from_millis(10);
-/// So many consecutive answers must be slow. Fewer can come from one pause of the follower itself.
+/// So many consecutive waits must be slow. Fewer can come from one pause of the follower itself.
 const SLOW_ANSWERS: u32 = 8;
 /// A unit is tried again after this time. Trying a slower one delays some answers.
 const KNOWN_FOR: Duration = Duration::from_secs(600);
 
+/// A follower has waited for records of a cut.
+#[derive(Clone, Copy)]
+pub(super) struct Wait {
+    pub(super) cut_at: Instant,
+    pub(super) begun: Instant,
+    pub(super) ended: Instant,
+}
+
 #[derive(Default)]
 pub(super) struct SlowUnits {
+    last: Option<Wait>,
     current: Option<SlowRun>,
     known: BTreeMap<u64, Known>,
 }
@@ -35,10 +44,22 @@ struct Known {
 }
 
 impl SlowUnits {
-    /// Notes how long after a cut a unit has returned its records. Returns true if another unit should be considered.
-    pub(super) fn note(&mut self, unit: u64, delay: Duration, now: Instant) -> bool {
+    /// Returns true if another unit should be considered.
+    pub(super) fn note(&mut self, unit: u64, wait: Wait) -> bool {
+        let last = self.last.replace(wait);
+        // A large cut takes many answers.
+        if last.is_some_and(|it| it.cut_at == wait.cut_at) {
+            return false;
+        }
         let before = self.current.take().filter(|it| it.unit == unit);
+        let (delay, now) = (wait.ended - wait.cut_at, wait.ended);
         if delay < SLOW_FROM {
+            self.known.remove(&unit);
+            return false;
+        }
+        // A follower that works for longer than it waits has caused the delay itself.
+        let working_since = last.map_or(wait.cut_at, |it| it.ended.max(wait.cut_at));
+        if wait.begun - working_since > wait.ended - wait.begun {
             return false;
         }
         let run = SlowRun {
@@ -86,23 +107,43 @@ impl SlowUnits {
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, SLOW_ANSWERS, SlowUnits};
+    use super::{Duration, SLOW_ANSWERS, SlowUnits, Wait};
 
-    /// Returns the units that a follower reads from, if they have these delays in ms. `None`: the unit hangs.
-    fn visited(delays_ms: [Option<u64>; 3]) -> Vec<u64> {
-        let (mut slow, now) = (SlowUnits::default(), dfs_env::Env::real().now());
+    /// Returns the units that a follower reads from, if they have these delays in ms. `None`: the unit hangs. The follower
+    /// gets a cut every second, and needs `busy_ms` before it waits for the unit.
+    fn visited_if_busy(delays_ms: [Option<u64>; 3], busy_ms: u64) -> Vec<u64> {
+        let (mut slow, first) = (SlowUnits::default(), dfs_env::Env::real().now());
         let mut visited = vec![0];
-        for _ in 0..20 * SLOW_ANSWERS {
+        for second in 0..20 * SLOW_ANSWERS {
             let unit = *visited.last().expect("it began with one");
-            match delays_ms[unit as usize].map(Duration::from_millis) {
-                None => visited.push((unit + 1) % 3),
-                Some(delay) if slow.note(unit, delay, now) => {
-                    visited.extend(slow.choose(unit, 0..3, now))
-                }
-                Some(_) => {}
+            let Some(delay_ms) = delays_ms[unit as usize] else {
+                visited.push((unit + 1) % 3);
+                continue;
+            };
+            let cut_at = first + Duration::from_secs(second.into());
+            let begun = cut_at + Duration::from_millis(busy_ms);
+            let ended = begun + Duration::from_millis(delay_ms);
+            if slow.note(
+                unit,
+                Wait {
+                    cut_at,
+                    begun,
+                    ended,
+                },
+            ) {
+                visited.extend(slow.choose(unit, 0..3, ended));
             }
         }
         visited
+    }
+
+    fn visited(delays_ms: [Option<u64>; 3]) -> Vec<u64> {
+        visited_if_busy(delays_ms, 0)
+    }
+
+    #[test]
+    fn a_busy_follower_does_not_blame_its_unit() {
+        assert_eq!(visited_if_busy([Some(5); 3], 300), [0]);
     }
 
     #[test]
