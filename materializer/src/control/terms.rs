@@ -95,7 +95,7 @@ fn turn_after(
     (member.incarnation != owner.incarnation).then_some(Turn::AfterItself)
 }
 
-/// FOLD-T4: returns whether another node could take over. A draining one would only pass the shard back (FOLD-T7).
+/// FOLD-T4: returns whether another node could take over.
 pub(crate) fn has_heir(
     shard: u64,
     owner: &v1::Owner,
@@ -105,7 +105,6 @@ pub(crate) fn has_heir(
     members.members.iter().any(|member| {
         member.node_id != owner.node_id
             && !member.gone
-            && !member.draining
             && !member.stepped_down.contains(&shard)
             && replicas.contains(&member.node_id)
     })

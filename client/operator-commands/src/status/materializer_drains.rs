@@ -3,7 +3,8 @@ use super::Seen;
 use super::slices::Slices;
 use super::spares::is_outside_set;
 use dfs_cli::figures;
-use dfs_wire::{CONTROL_SHARD, Refusal, v1};
+use dfs_wire::roles::ShardRole;
+use dfs_wire::{Refusal, v1};
 
 const START_ANOTHER: &str = "Start another one first: dfsctl serve materializer --config FILE";
 
@@ -82,17 +83,20 @@ pub(crate) fn awaited(seen: &Seen, node_id: u64) -> Option<String> {
         return Some("its process, which is away: start it, or remove it".to_owned());
     }
     let step = step(seen, node_id)?;
+    if let Some(shortage) = shortage(seen, node_id) {
+        return Some(format!("another materializer: {}", shortage.why));
+    }
+    // It is not known whether one that is away is a replica, so all are named.
     let all = seen.status.materializers.iter();
-    let mut needed = all.filter(|(it, _)| !it.draining || it.node_id == node_id);
-    Some(match shortage(seen, node_id) {
-        Some(shortage) => format!("another materializer: {}", shortage.why),
-        None => match needed
-            .find_map(|(member, reply)| Some((member.node_id, trouble(member, reply)?)))
-        {
-            Some((id, trouble)) => format!("{step}; materializer/{id} {trouble}"),
-            None => step,
-        },
-    })
+    let needed = all.filter(|(it, _)| !it.draining || it.node_id == node_id);
+    let troubles = needed.filter_map(|(member, reply)| {
+        Some(format!(
+            "; materializer/{} {}",
+            member.node_id,
+            trouble(member, reply)?
+        ))
+    });
+    Some(step + &String::from_iter(troubles))
 }
 
 /// Returns the next step of the drain that is not done.
@@ -128,8 +132,6 @@ fn trouble(
     member: &v1::Member,
     reply: &Result<v1::MaterializerStatusAnswer, Refusal>,
 ) -> Option<&'static str> {
-    let is_behind =
-        member.replica_of.contains(&CONTROL_SHARD) && !member.ready_for.contains(&CONTROL_SHARD);
     match reply {
         _ if member.gone => Some("is away: start it, or remove it"),
         Err(_) => Some("does not answer"),
@@ -137,6 +139,7 @@ fn trouble(
             Some("has halted, or doubts its state")
         }
         Ok(it) if it.full => Some("has a full disk"),
-        Ok(_) => is_behind.then_some("is catching up"),
+        Ok(_) if !member.stepped_down.is_empty() => Some("cannot write"),
+        Ok(it) => (it.shard_role() == Some(ShardRole::CatchingUp)).then_some("is catching up"),
     }
 }

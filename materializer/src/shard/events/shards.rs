@@ -115,7 +115,11 @@ impl<A> Shard<A> {
                 }
                 let members = &self.external.members;
                 let mut able = sharding::able_nodes(&self.folded, members)?;
-                able.retain(|node| members.get(*node).is_some_and(|it| !it.draining));
+                // FOLD-T7: a draining node keeps its shard, but gets no other.
+                let leads = |node: &u64| map.shards.iter().any(|it| it.node_id == *node);
+                able.retain(|node| {
+                    leads(node) || members.get(*node).is_some_and(|it| !it.draining)
+                });
                 let change = self.control.sharding.look(map, &able, now_us);
                 change.map(ShardDuty::Change)
             }
