@@ -388,7 +388,7 @@ fn a_drain_waits_for_a_replica_that_is_away_and_names_it() {
         "{}",
         late.stderr
     );
-    read_all(&host, "meanwhile");
+    read_all(&host, "during-the-drain");
     start(&mut host, &["two"]);
     host.system
         .steps(&format!("node drain {three} --deadline 1m; verify slices"));
