@@ -110,6 +110,10 @@ impl v1::Members {
         self.members.iter().find(|it| it.node_id == node_id)
     }
 
+    pub fn is_draining(&self, node_id: u64) -> bool {
+        self.get(node_id).is_some_and(|it| it.draining)
+    }
+
     /// Makes the checks of a drain of a materializer, for the sequencer and for a dry run (FOLD-T7).
     ///
     /// # Errors
@@ -179,6 +183,12 @@ impl v1::Members {
 const LEADER: &str = "leader";
 
 impl v1::SequencerStatusAnswer {
+    /// Returns how many units a new stripe needs, which is as many as the newest one has.
+    pub fn units_of_stripe(&self) -> Option<usize> {
+        let newest = self.stripes.iter().max_by_key(|it| it.stripe)?;
+        Some(newest.units.len())
+    }
+
     pub fn is_of_leader(&self) -> bool {
         self.role == LEADER
     }

@@ -1,5 +1,12 @@
-//! Judges the digests of a slice in the same way for materializers and for clients (FOLD-D9).
+//! Judges the copies of slices in the same way for materializers and for clients (FOLD-D9, FOLD-T7).
 use crate::v1;
+
+impl v1::SliceMap {
+    /// Returns the copies that each slice should have. They cannot exceed the setting `shard_replicas`.
+    pub fn copies_among(&self, replicas: usize) -> usize {
+        (self.copies as usize).min(replicas).max(1)
+    }
+}
 
 impl v1::SliceCopies {
     pub fn differ(&self) -> bool {

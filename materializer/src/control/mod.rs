@@ -50,7 +50,7 @@ use floor::Floor;
 use formats::Format;
 use groups::Groups;
 use repairs::{Findings, Repairs};
-use replicas::{ReplicaSet, Replicas};
+use replicas::Replicas;
 use results::Results;
 use session_leases::{Due, Ends, Leases, Now};
 use sharding::Sharding;
@@ -129,8 +129,7 @@ impl Control {
             }
         }
         duties.extend(self.results.look(facts)?);
-        let set = ReplicaSet::read(facts.folded, &self.settings, facts.members)?;
-        duties.extend(self.replicas.look(&set, facts.node_id, facts.members));
+        duties.extend(self.replicas.look(facts, &self.settings)?);
         self.groups.look(facts, duties)?;
         if !self.settings.safe_mode && !facts.is_starting {
             self.repairs.look(facts, &self.settings, duties)?;

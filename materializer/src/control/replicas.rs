@@ -1,5 +1,5 @@
 //! The replica set of a shard: every registered materializer, up to the number in the setting `replicas` (FOLD-T0, T7).
-use super::Duty;
+use super::{ControlFacts, Duty};
 use crate::state::{self, buckets, slices};
 use crate::view::{Read, ViewError};
 use dfs_wire::{CONTROL_SHARD, v1};
@@ -13,16 +13,16 @@ impl Replicas {
     /// Returns the next change of the replica set. There is only one change at a time.
     pub(crate) fn look(
         &mut self,
-        set: &ReplicaSet,
-        primary: u64,
-        members: &v1::Members,
-    ) -> Option<Duty> {
+        facts: &ControlFacts<'_>,
+        settings: &v1::Settings,
+    ) -> Result<Option<Duty>, ViewError> {
         if self.is_changing {
-            return None;
+            return Ok(None);
         }
-        let change = set.next_change(primary, members);
+        let set = ReplicaSet::read(facts.folded, settings, facts.members)?;
+        let change = set.next_change(facts.node_id, facts.members);
         self.is_changing = change.is_some();
-        change
+        Ok(change)
     }
 
     pub(crate) fn finished(&mut self) {
@@ -47,18 +47,18 @@ impl ReplicaSet {
             state::replicas(read, CONTROL_SHARD)?,
             settings.replicas as usize,
         );
-        let mut copies = 1;
+        let mut heirs_min = 1;
         // The maps are large, and the primary reads this in each turn.
-        if nodes.iter().any(|node| is_draining(members, *node)) {
+        if nodes.iter().any(|node| members.is_draining(*node)) {
             let maps = [slices::map(read)?, buckets::map(read)?]
                 .into_iter()
                 .flatten();
-            copies = maps.fold(copies, |most, map| most.max(map.copies as usize));
+            heirs_min = maps.fold(heirs_min, |most, map| most.max(map.copies_among(wanted)));
         }
         Ok(ReplicaSet {
             nodes,
             wanted,
-            heirs_min: copies.min(wanted),
+            heirs_min,
         })
     }
 
@@ -77,7 +77,7 @@ impl ReplicaSet {
             .nodes
             .iter()
             .copied()
-            .filter(|node| !is_draining(members, *node));
+            .filter(|node| !members.is_draining(*node));
         let is_ready = |node: &u64| {
             is(*node, |it| {
                 !it.gone && it.ready_for.contains(&CONTROL_SHARD)
@@ -98,11 +98,7 @@ impl ReplicaSet {
             return Some(Duty::AddReplica(new.node_id));
         }
         let are_ready = count >= self.heirs_min && staying.clone().all(|node| is_ready(&node));
-        let draining = others.clone().find(|node| is_draining(members, *node));
+        let draining = others.clone().find(|node| members.is_draining(*node));
         draining.filter(|_| are_ready).map(Duty::RemoveReplica)
     }
-}
-
-fn is_draining(members: &v1::Members, node: u64) -> bool {
-    members.get(node).is_some_and(|it| it.draining)
 }

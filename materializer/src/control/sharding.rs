@@ -12,16 +12,28 @@ use std::collections::BTreeMap;
 const IDLE_US: u64 = 60_000_000;
 
 /// Returns the nodes that can lead a shard: the live replicas, except for the primary of the cluster.
-pub(crate) fn able_nodes(read: &dyn Read, members: &v1::Members) -> Result<Vec<u64>, ViewError> {
+fn able_nodes(read: &dyn Read, members: &v1::Members) -> Result<Vec<u64>, ViewError> {
     let primary = state::term(read, CONTROL_SHARD)?.map(|term| term.owner.node_id);
     let mut replicas = state::replicas(read, CONTROL_SHARD)?;
     replicas.retain(|node_id| {
-        let member = members.members.iter().find(|it| it.node_id == *node_id);
+        let member = members.get(*node_id);
         let is_well =
             |it: &v1::Member| !it.gone && !it.removed && !it.stepped_down.contains(&CONTROL_SHARD);
         Some(*node_id) != primary && member.is_some_and(is_well)
     });
     Ok(replicas)
+}
+
+/// Returns those of them that may stay in the map, or enter it. A draining node keeps its shard, but gets no other (FOLD-T7).
+pub(crate) fn usable_nodes(
+    read: &dyn Read,
+    map: &v1::ShardMap,
+    members: &v1::Members,
+) -> Result<Vec<u64>, ViewError> {
+    let mut able = able_nodes(read, members)?;
+    let leads = |node_id: &u64| map.shards.iter().any(|it| it.node_id == *node_id);
+    able.retain(|node_id| leads(node_id) || !members.is_draining(*node_id));
+    Ok(able)
 }
 
 /// Returns the primary of the cluster, and each other primary that has started its term and still runs.
@@ -36,7 +48,7 @@ pub(crate) fn primaries(
             continue;
         };
         let node_id = term.owner.node_id;
-        let member = members.members.iter().find(|it| it.node_id == node_id);
+        let member = members.get(node_id);
         let serves = shard.node_id == node_id
             && able.contains(&node_id)
             && member.is_some_and(|it| it.incarnation == term.owner.incarnation);
@@ -121,7 +133,7 @@ impl Sharding {
         }
     }
 
-    /// Returns the next change of the map. There is only one at a time. `able` is from [`able_nodes`].
+    /// Returns the next change of the map. There is only one at a time. `able` is from [`usable_nodes`].
     pub(crate) fn look(&mut self, map: &v1::ShardMap, able: &[u64], now_us: u64) -> Option<Change> {
         if self.is_changing {
             return None;

@@ -63,17 +63,13 @@ pub(crate) fn claim(
 /// FOLD-T7: returns whether a node can take the shard from a draining owner, who serves until then.
 fn relieves(shard: u64, node: &v1::Owner, owner: &v1::Owner, members: &v1::Members) -> bool {
     let is_able = |it: &v1::Member| !it.draining && it.ready_for.contains(&shard);
-    members.get(owner.node_id).is_some_and(|it| it.draining)
-        && members.get(node.node_id).is_some_and(is_able)
+    members.is_draining(owner.node_id) && members.get(node.node_id).is_some_and(is_able)
 }
 
 /// FOLD-T0: returns whether an operator has removed all replicas, so that any materializer that has folded the log
 /// may take over.
 fn have_all_left(replicas: &[u64], members: &v1::Members) -> bool {
-    let has_left = |node: &u64| {
-        let mut all = members.members.iter();
-        all.any(|member| member.node_id == *node && member.removed)
-    };
+    let has_left = |node: &u64| members.get(*node).is_some_and(|it| it.removed);
     !replicas.is_empty() && replicas.iter().all(has_left)
 }
 

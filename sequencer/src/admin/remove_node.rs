@@ -76,7 +76,7 @@ fn seat_advice(voter: u64) -> String {
 /// Returns the number of a sequencer of this process that is in the group.
 fn seat_of(seen: &Seen, known: &Known, node_id: u64) -> Option<u64> {
     let all = seen.members();
-    let own = all.members.iter().find(|it| it.node_id == node_id)?;
+    let own = all.get(node_id)?;
     let mut group = known.attendance();
     group.find_map(|(voter, address, live)| runs_in(own, &all, address, live).then_some(voter))
 }

@@ -93,6 +93,14 @@ impl Seen {
         self.status.sequencer.members.clone().unwrap_or_default()
     }
 
+    /// Returns the settings of the materializer that has folded most.
+    pub(crate) fn settings(&self) -> Option<&v1::Settings> {
+        let answers = self.status.materializers.iter();
+        let answers = answers.filter_map(|(_, answer)| answer.as_ref().ok());
+        let newest = answers.max_by_key(|answer| answer.applied_lsn)?;
+        newest.settings.as_ref()
+    }
+
     /// Counts the materializers that are not draining, also those that are away.
     pub(crate) fn staying_materializers(&self) -> usize {
         let all = self.status.materializers.iter();

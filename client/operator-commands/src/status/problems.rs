@@ -421,14 +421,8 @@ fn unopened(seen: &Seen) -> Option<Problem> {
     let leads: Vec<bool> = answers
         .map(v1::MaterializerStatusAnswer::is_primary)
         .collect();
-    // A new stripe needs as many units as the last one.
-    let newest = seen
-        .status
-        .sequencer
-        .stripes
-        .iter()
-        .max_by_key(|it| it.stripe);
-    let suffice = newest.is_some_and(|stripe| live >= stripe.units.len() as u64);
+    let needed = seen.status.sequencer.units_of_stripe();
+    let suffice = needed.is_some_and(|needed| live >= needed as u64);
     let wanted = !suffice && !leads.is_empty() && !leads.contains(&true);
     let units = seen.status.units.iter().map(|(unit, _)| unit.unit_id);
     let units: Vec<u64> = units.collect();

@@ -43,8 +43,7 @@ pub(super) async fn page_of(
 
 async fn ask(hub: &RoleHub, node_id: u64, wanted: Asked) -> Result<Answer, Refusal> {
     let members = hub.members();
-    let member = members.members.iter().find(|it| it.node_id == node_id);
-    let (Some(member), Some(connector)) = (member, &hub.units) else {
+    let (Some(member), Some(connector)) = (members.get(node_id), &hub.units) else {
         return Err(stopped());
     };
     let lsn = match &wanted {
@@ -174,17 +173,10 @@ pub(crate) async fn first_share(hub: &RoleHub) -> Share {
 /// Returns how many nodes a slice or a bucket must have before this node gives it up. A draining node keeps its copy while
 /// others are missing, for example because one has failed during the move (FOLD-T7).
 pub(super) async fn holders_min(hub: &RoleHub, map: &v1::SliceMap) -> Result<usize, Refusal> {
-    if !hub
-        .members()
-        .get(hub.owner.node_id)
-        .is_some_and(|it| it.draining)
-    {
+    if !hub.members().is_draining(hub.owner.node_id) {
         return Ok(1);
     }
     let newest = hub.published.newest()?;
     let settings = hub.on_store(move || state::settings(&*newest)).await?;
-    Ok(map
-        .copies
-        .min(settings.map_err(view_failed)?.replicas)
-        .max(1) as usize)
+    Ok(map.copies_among(settings.map_err(view_failed)?.replicas as usize))
 }

@@ -323,8 +323,7 @@ impl<A> Shard<A> {
 
     /// Returns the address of a node, or an empty text if the node has not registered one.
     pub(super) fn address_of(&self, node_id: u64) -> String {
-        let mut members = self.external.members.members.iter();
-        let member = members.find(|member| member.node_id == node_id);
+        let member = self.external.members.get(node_id);
         member.map_or_else(String::new, |member| member.address.clone())
     }
 }

@@ -113,13 +113,7 @@ impl<A> Shard<A> {
                 if let Some(load) = &load {
                     self.control.sharding.heard(load, now_us);
                 }
-                let members = &self.external.members;
-                let mut able = sharding::able_nodes(&self.folded, members)?;
-                // FOLD-T7: a draining node keeps its shard, but gets no other.
-                let leads = |node: &u64| map.shards.iter().any(|it| it.node_id == *node);
-                able.retain(|node| {
-                    leads(node) || members.get(*node).is_some_and(|it| !it.draining)
-                });
+                let able = sharding::usable_nodes(&self.folded, map, &self.external.members)?;
                 let change = self.control.sharding.look(map, &able, now_us);
                 change.map(ShardDuty::Change)
             }

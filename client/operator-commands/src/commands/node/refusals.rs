@@ -93,8 +93,7 @@ pub(super) fn of_drain(status: &v1::SequencerStatusAnswer, id: u64) -> Outcome {
         }
         _ => {}
     }
-    let newest = status.stripes.iter().max_by_key(|stripe| stripe.stripe);
-    let needed = newest.map_or(0, |stripe| stripe.units.len());
+    let needed = status.units_of_stripe().unwrap_or(0);
     let units = members.into_iter().flat_map(|members| &members.units);
     let others = units.filter(|unit| unit.unit_id != id && unit.state() == UnitState::Active);
     let others = others.count();

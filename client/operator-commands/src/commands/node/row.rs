@@ -102,7 +102,7 @@ impl Row {
         else {
             return false;
         };
-        let own = all.members.iter().find(|it| it.node_id == self.node_id);
+        let own = all.get(self.node_id);
         own.is_some_and(|own| all.successor(own).is_some())
     }
 

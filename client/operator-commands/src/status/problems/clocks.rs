@@ -41,8 +41,7 @@ fn direction(ahead_us: i64) -> &'static str {
 
 /// Returns text such as `node 3 at host:9010`.
 pub(crate) fn process(members: &v1::Members, node: u64) -> String {
-    let found = members.members.iter().find(|it| it.node_id == node);
-    match found.map(|member| member.address.as_str()) {
+    match members.get(node).map(|member| member.address.as_str()) {
         None | Some("") => format!("node {node}"),
         Some(address) => format!("node {node} at {address}"),
     }
