@@ -2,7 +2,7 @@
 use crate::connector::NodeConnector;
 use crate::credentials::Credentials;
 use crate::serve::SharedRoles;
-use crate::tls::CertificateFiles;
+use crate::tls::{CertificateFiles, Tls};
 use dfs_env::Env;
 use dfs_wire::{Code, Refusal, v1};
 use std::path::PathBuf;
@@ -14,6 +14,7 @@ use std::sync::Arc;
 /// If a file cannot be used.
 pub fn connector(env: &Env, peer: &v1::PeerCluster) -> Result<Arc<NodeConnector>, Refusal> {
     let (roles, sequencers) = (SharedRoles::default(), peer.sequencers.clone());
+    roles.write().tls = Tls::for_peer_cluster();
     let connector = NodeConnector::new(env.clone(), roles, sequencers);
     if !peer.ca_file.is_empty() {
         let certificate = Some(&peer.certificate_file).filter(|file| !file.is_empty());

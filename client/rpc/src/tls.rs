@@ -35,8 +35,8 @@ pub use token::JoinToken;
 
 use arc_swap::ArcSwapOption;
 use link::PlainLinks;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 
 /// The DNS name in the certificate of every member. Host names are not checked, because addresses change.
 pub const MEMBER_NAME: &str = "dfs-member";
@@ -56,6 +56,16 @@ struct Shared {
 }
 
 impl Tls {
+    /// Returns one for a connector to another cluster. Each attempt to reach it makes a new connector, so all of them
+    /// share their lookups. Otherwise none would get the result of a slow one.
+    pub(crate) fn for_peer_cluster() -> Tls {
+        static NAMES: LazyLock<names::Names> = LazyLock::new(names::Names::default);
+        Tls(Arc::new(Shared {
+            names: NAMES.clone(),
+            ..Shared::default()
+        }))
+    }
+
     /// Uses these certificates for new connections. Open connections stay open.
     pub fn set(&self, identity: Identity) {
         self.0.identity.store(Some(Arc::new(identity)));

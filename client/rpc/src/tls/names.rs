@@ -113,6 +113,18 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_later_connector_to_another_cluster_gets_that_result_too() {
+        let names = || {
+            let connector =
+                crate::peer_cluster::connector(&Env::real(), &dfs_wire::v1::PeerCluster::default());
+            connector.unwrap().tls().0.names.clone()
+        };
+        let slow = Duration::from_secs(5);
+        assert_eq!(ask(&names(), 1, slow).await, None);
+        assert_eq!(ask(&names(), 2, slow).await, Some(1));
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_fast_lookup_is_made_again() {
         let names = Names::default();
         for port in 1..3 {
