@@ -147,6 +147,11 @@ impl Processes {
         name.is_some()
     }
 
+    /// Does the same for a process, by its name.
+    pub fn slow_process(&self, name: &str, by: Duration) {
+        self.cluster.network.slow_down(&[name], by);
+    }
+
     /// Waits until all processes use the newest format.
     pub async fn until_newest_format(&self) {
         for _ in 0..FORMAT_TICKS_MAX {

@@ -9,6 +9,7 @@ mod newest;
 mod pauses;
 mod pending_retries;
 mod places;
+mod readers;
 mod reading;
 mod routes;
 
@@ -32,6 +33,7 @@ pub(crate) use newest::view_of;
 pub(crate) use pauses::Pauses;
 pub(crate) use pending_retries::Retried;
 pub(crate) use places::Places;
+pub(crate) use readers::SLOW_FROM;
 pub(crate) use reading::{asks_again, silent};
 pub(crate) use routes::Route;
 
@@ -41,6 +43,7 @@ use grants::{Grants, Holding};
 use link::Link;
 use newest::Newest;
 use pending_retries::PendingRetries;
+use readers::Readers;
 use routes::Routes;
 
 /// The members, and one request stream to each materializer that was asked. A process has one dialog.
@@ -50,6 +53,7 @@ pub(crate) struct Dialog {
     pub(crate) config: FsConfig,
     pub(crate) routes: Routes,
     pub(crate) places: Places,
+    readers: Mutex<Readers>,
     pub(crate) newest: Newest,
     pub(crate) continuity: Continuity,
     pub(crate) grants: Grants,
@@ -69,6 +73,7 @@ impl Dialog {
         Dialog {
             routes: Routes::default(),
             places: Places::new(env.random_u64()),
+            readers: Mutex::default(),
             newest: Newest::default(),
             continuity: Continuity::default(),
             grants: Grants::new(),

@@ -12,6 +12,7 @@ use dfs_wire::v1::WatchAction;
 use dfs_wire::{Code, Refusal, v1};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
 
 pub use notices::{News, Notice, Notices};
 
@@ -36,8 +37,14 @@ struct Line {
     queue: Option<mpsc::Sender<Queued>>,
     /// The number of the last call of `catch_up`.
     catch_ups: u64,
-    /// The calls that wait, with their numbers.
-    waiting: VecDeque<(u64, oneshot::Sender<u64>)>,
+    waiting: VecDeque<CatchUp>,
+}
+
+/// A call of `catch_up` that waits.
+struct CatchUp {
+    number: u64,
+    begun: Instant,
+    tell: oneshot::Sender<u64>,
 }
 
 enum Queued {
@@ -113,8 +120,12 @@ impl Watcher {
         {
             let mut line = self.line.lock();
             line.catch_ups += 1;
-            let number = line.catch_ups;
-            line.waiting.push_back((number, tell));
+            let (number, begun) = (line.catch_ups, self.fs.env().now());
+            line.waiting.push_back(CatchUp {
+                number,
+                begun,
+                tell,
+            });
             line.send(Queued::CatchUp(number));
         }
         match self

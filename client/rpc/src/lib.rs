@@ -18,6 +18,7 @@
 //! - [`pinned`]: a connector that knows only one materializer
 //! - [`quorum`]: rules for which sequencer may leave, and which may lead
 //! - [`room`]: says which disks take new extents
+//! - [`slow_peers`]: notices a process that always answers, but slowly
 //! - [`tls`]: encrypts connections, and keeps the certificates of members
 //! - [`trace`]: shows which request caused a piece of work
 //! - [`peer_cluster`]: the connector of a mirror or a stream to the other cluster
@@ -45,6 +46,7 @@ pub mod remote;
 pub mod roles;
 pub mod room;
 pub mod serve;
+pub mod slow_peers;
 pub mod status;
 pub mod tls;
 pub mod trace;

@@ -24,6 +24,7 @@ mod sessions;
 mod settings;
 mod shards;
 mod slices;
+mod slow_materializers;
 mod slow_parts;
 mod soak;
 mod space;

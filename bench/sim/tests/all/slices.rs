@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// This seed gives three materializers.
 pub(crate) const SEED: u64 = 28;
-const FILES: usize = 96;
+pub(crate) const FILES: usize = 96;
 /// The entries of all files do not fit into one record.
 const BYTES: usize = 12_000;
 
@@ -20,7 +20,7 @@ pub(crate) fn at(path: &str) -> Address {
     Address::new(path).unwrap()
 }
 
-async fn put(fs: &Fs, file: usize, bytes: usize) -> Result<u64, Refusal> {
+pub(crate) async fn put(fs: &Fs, file: usize, bytes: usize) -> Result<u64, Refusal> {
     let (path, source) = (at(&format!("d/file-{file:03}")), source_of(vec![7; bytes]));
     Ok(Box::pin(fs.write(&path, source, WriteOptions::default()))
         .await?
@@ -39,7 +39,7 @@ async fn assert_sizes(fs: &Fs, when: When, bytes: usize) {
     assert_eq!(sizes, [bytes; FILES]);
 }
 
-async fn divided(processes: &Processes, fs: &Fs, copies: u32) -> u64 {
+pub(crate) async fn divided(processes: &Processes, fs: &Fs, copies: u32) -> u64 {
     fs.mkdir(&at("d"), None, true).await.unwrap();
     let lsn = put_all(fs, BYTES).await;
     processes.slice(fs, copies).await;

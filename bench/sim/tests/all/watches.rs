@@ -16,7 +16,7 @@ async fn put(fs: &Fs, path: &str) -> u64 {
 }
 
 /// Returns all notices up to the end of the log; `None` if the cache has to be emptied.
-async fn catch_up(watcher: &Watcher, notices: &mut Notices) -> Option<Vec<Notice>> {
+pub(crate) async fn catch_up(watcher: &Watcher, notices: &mut Notices) -> Option<Vec<Notice>> {
     let mut all = Vec::new();
     let mut caught_up = pin!(watcher.catch_up());
     loop {

@@ -20,7 +20,7 @@ pub(crate) struct Places {
 struct State {
     /// The addresses, live members first.
     addresses: Vec<String>,
-    /// By shard: the member that has granted the session, or that another one has named. It gets all requests.
+    /// By shard: the member that has granted the session, or that another one has named. It gets all requests, unless it is slow.
     primaries: BTreeMap<u64, String>,
     /// By shard: the primary according to the list of members. It gets changes, and reads go to any member.
     listed_primaries: BTreeMap<u64, String>,
@@ -36,6 +36,12 @@ struct State {
 impl State {
     fn current(&self) -> Option<&String> {
         self.addresses.get(self.turn % self.addresses.len().max(1))
+    }
+
+    fn primary(&self, shard: u64) -> Option<&String> {
+        self.primaries
+            .get(&shard)
+            .or(self.listed_primaries.get(&shard))
     }
 }
 
@@ -64,10 +70,23 @@ impl Places {
     /// Returns the address to send a change to now.
     pub(crate) fn known_for_changes(&self, shard: u64) -> Option<String> {
         let state = self.state.lock();
-        let listed = state.listed_primaries.get(&shard);
-        let primary = state.primaries.get(&shard).or(listed).cloned();
-        drop(state);
-        primary.or_else(|| self.known(shard))
+        state.primary(shard).or(state.current()).cloned()
+    }
+
+    /// Returns whether another member is known as the primary.
+    pub(crate) fn is_replaced(&self, shard: u64, address: &str) -> bool {
+        self.state
+            .lock()
+            .primary(shard)
+            .is_some_and(|it| it != address)
+    }
+
+    /// Returns all addresses from the current one on, so that clients which leave a member spread over the others.
+    pub(super) fn in_turn(&self) -> Vec<String> {
+        let state = self.state.lock();
+        let mut all = state.addresses.clone();
+        all.rotate_left(state.turn % state.addresses.len().max(1));
+        all
     }
 
     /// Returns how many materializers could be asked.

@@ -1,4 +1,4 @@
-//! Sends requests that change nothing. Any replica can answer them, so another one is asked when one fails.
+//! Sends requests that change nothing. Another materializer is asked when one fails, or when it names the primary.
 //!
 //! The futures of rare steps are boxed, so that those of ordinary requests are small: they are moved several times.
 
@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::attempts::Attempts;
 use super::kinds::kind_of;
 use super::newest::Floor;
+use super::readers::is_look_up;
 use super::{Dialog, Pauses, Retried};
 
 /// How long one attempt may take.
@@ -31,6 +32,10 @@ struct Reading<'a> {
     patience: Patience,
     deadline: Instant,
     floor: Floor,
+    /// The materializer that gets the first attempt because the usual one is slow.
+    reader: Option<String>,
+    /// The time of the next attempt is noted. That of a later one is not, because it may get an earlier answer.
+    is_timed: bool,
     retried: Retried,
     /// The materializers that lack a range of the log.
     lost_at: BTreeSet<String>,
@@ -68,6 +73,8 @@ impl Dialog {
             patience,
             deadline: self.deadline(),
             floor: self.newest.floor(&op, self.places.count()),
+            reader: self.reader_for(&op),
+            is_timed: is_look_up(&op),
             retried: Retried::default(),
             lost_at: BTreeSet::new(),
         };
@@ -121,10 +128,13 @@ impl Dialog {
             Patience::OneAttempt => attempt,
             Patience::WholeRequest => self.left(deadline),
         };
-        let address = match self.places.known(shard) {
+        let (reader, is_timed) = (reading.reader.take(), std::mem::take(&mut reading.is_timed));
+        let is_at_reader = reader.is_some();
+        let address = match reader.or_else(|| self.places.known(shard)) {
             Some(address) => address,
             None => Box::pin(self.place_within(shard, limit(), patience)).await?,
         };
+        let begun = self.env.now();
         reading.attempts.add(self, &address, op, deadline);
         let asked = std::future::poll_fn(|cx| reading.attempts.poll_next(cx));
         let (address, answered) = match self.env.timeout(limit(), asked).await {
@@ -132,11 +142,21 @@ impl Dialog {
             Err(_) => (address, None),
         };
         reading.attempts.prune(self);
+        let answer = answered.as_ref().and_then(|it| it.as_ref().ok());
+        if is_at_reader && !self.accept_from_reader(&address, answer, reading.floor.lsn) {
+            return Err(Unanswered::Refused(silent(&address), None));
+        }
         let refusal = match answered {
             Some(Ok(mut answer)) => match answer.body.take() {
                 Some(Body::Refusal(refusal)) => reading.retried.refused(self, refusal),
                 body if self.newest.admits(answer.lsn, &mut reading.floor) => {
-                    return Ok(v1::Answer { body, ..answer });
+                    let (answer, now) = (v1::Answer { body, ..answer }, self.env.now());
+                    if is_timed
+                        && let Some(faster) = self.note_look_up(address, begun..now, &answer)
+                    {
+                        Box::pin(self.move_reads(faster, now - begun, deadline)).await;
+                    }
+                    return Ok(answer);
                 }
                 _ => self.older(&address, answer.lsn, &reading.floor),
             },

@@ -15,6 +15,8 @@ use crate::dialog::{Dialog, Pauses, Retried, asks_again, silent};
 
 /// The lease is renewed after a third of its length, so two renewals may fail.
 const RENEW_AT: u64 = 3;
+/// A request that waits for a primary checks this often whether other requests have learned of its successor.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 pub(super) struct Keeper {
     dialog: Arc<Dialog>,
@@ -141,8 +143,13 @@ impl Keeper {
         let address = placed.map_err(|_| silent("the sequencer"))??;
         let sent = dialog.env.now();
         let asked = dialog.ask_at(&address, request, None, deadline);
-        let answered = match dialog.env.timeout(patience, asked).await {
-            Ok(Ok(answer)) => match answer.body {
+        let heard = tokio::select! {
+            biased;
+            heard = dialog.env.timeout(patience, asked) => heard.ok(),
+            () = replaced(&dialog, &address) => None,
+        };
+        let answered = match heard {
+            Some(Ok(answer)) => match answer.body {
                 Some(Body::Session(session)) => {
                     self.fresh.heard(sent, answer.settings_lsn);
                     Ok((session, answer.settings_lsn))
@@ -150,8 +157,8 @@ impl Keeper {
                 Some(Body::Refusal(refusal)) => Err(retried.refused(&dialog, refusal)),
                 _ => Err(crate::ops::unexpected_answer("the session")),
             },
-            Ok(Err(failed)) => Err(failed.into_refusal()),
-            Err(_) => Err(silent(&address)),
+            Some(Err(failed)) => Err(failed.into_refusal()),
+            None => Err(silent(&address)),
         };
         match answered {
             Ok((granted, settings_lsn)) => Ok(self.grant(granted, settings_lsn, address)),
@@ -202,5 +209,12 @@ impl Keeper {
             slots: self.unopened.slots.clone(),
             extents: same.map_or_else(Arc::default, |grant| grant.extents.clone()),
         }
+    }
+}
+
+/// Returns once another primary is known. Changes wait for the keeper, so it stops waiting for the old one.
+async fn replaced(dialog: &Dialog, address: &str) {
+    while !dialog.places.is_replaced(CONTROL_SHARD, address) {
+        dialog.env.sleep(LOOK_EVERY).await;
     }
 }

@@ -1,4 +1,4 @@
-//! Receives the notices for a cache from any replica, and opens another stream when one has failed.
+//! Receives the notices for a cache from any replica, and opens another stream when one has failed or is slow.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dfs_env::Backoff;
 use dfs_rpc::roles::{Answers, Requests};
+use dfs_rpc::slow_peers::SlowPeers;
 use dfs_wire::limits::WATCH_STEPS_MAX;
 use dfs_wire::v1::NoticeKind;
 use dfs_wire::{CONTROL_SHARD, Code, Refusal, v1};
@@ -15,7 +16,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::{Line, Queued, WHAT, unavailable};
-use crate::dialog::silent;
+use crate::dialog::{SLOW_FROM, silent};
 use crate::fs::Fs;
 use crate::ops::{too_old, unexpected_answer};
 
@@ -69,6 +70,10 @@ pub struct Notices {
     /// Why its stream has ended, and the number of failures since a stream last worked.
     failed: Option<Refusal>,
     failures: u32,
+    /// The times of `catch_up`.
+    slow: SlowPeers<String>,
+    /// The materializer for the next stream, if the last one was only slow.
+    faster: Option<String>,
     /// The `caught_up` and the `lsn` of the last message.
     caught_up: u64,
     lsn: u64,
@@ -85,6 +90,8 @@ impl Notices {
             address: String::new(),
             failed: None,
             failures: 0,
+            slow: SlowPeers::new(SLOW_FROM),
+            faster: None,
             caught_up: 0,
             lsn: 0,
         }
@@ -96,7 +103,11 @@ impl Notices {
         self.confirm();
         let received = match self.news.take() {
             Some(news) => self.receive(news).await,
-            None => Box::pin(self.open()).await,
+            None => {
+                let opened = Box::pin(self.open()).await;
+                self.faster = None;
+                opened
+            }
         };
         received.unwrap_or_else(|why| {
             self.news = None;
@@ -109,10 +120,30 @@ impl Notices {
 
     fn confirm(&mut self) {
         let mut line = self.line.lock();
-        let handled = line.waiting.partition_point(|it| it.0 <= self.caught_up);
-        for (_, tell) in line.waiting.drain(..handled) {
-            let _ = tell.send(self.lsn); // the caller may have stopped waiting
+        let handled = line
+            .waiting
+            .partition_point(|it| it.number <= self.caught_up);
+        for call in line.waiting.drain(..handled) {
+            let _ = call.tell.send(self.lsn); // the caller may have stopped waiting
         }
+    }
+
+    /// FOLD-R10: notes the time of `catch_up`. Returns the materializer for a new stream if this one is always slow. A new
+    /// stream empties the cache, so that one must have answered a read faster, and must not have had a slow stream lately.
+    fn note_catch_up(&mut self, caught_up: u64) -> Option<String> {
+        let line = self.line.lock();
+        let answered = line.waiting.iter().take_while(|it| it.number <= caught_up);
+        let (begun, now) = (answered.last()?.begun, self.fs.env().now());
+        drop(line);
+        if !self.slow.note(&self.address, begun..now) {
+            return None;
+        }
+        let faster = self
+            .fs
+            .shared
+            .dialog
+            .faster_than(self.slow.delay_of(&self.address, now));
+        self.slow.choose(&self.address, faster.into_iter(), now)
     }
 
     async fn receive(&mut self, news: Answers<v1::WatchNews>) -> Result<News, Refusal> {
@@ -123,6 +154,13 @@ impl Notices {
             return Err(unavailable("it has not taken all watches"));
         }
         self.deadline = env.now() + SILENCE_MAX;
+        self.faster = self.note_catch_up(news.caught_up);
+        if self.faster.is_some() {
+            return Err(unavailable(&format!(
+                "the materializer at {} is slow",
+                self.address
+            )));
+        }
         (self.caught_up, self.lsn, self.failures) = (news.caught_up, news.lsn, 0);
         if news.has_forgotten {
             return Ok(News::Reset);
@@ -137,7 +175,7 @@ impl Notices {
     async fn open(&mut self) -> Result<News, Refusal> {
         let dialog = self.fs.shared.dialog.clone();
         let env = &dialog.env;
-        if let Some(why) = self.failed.take() {
+        if let Some(why) = self.failed.take().filter(|_| self.faster.is_none()) {
             env.sleep(BACKOFF.random_pause(self.failures - 1, env))
                 .await;
             // The choice of a replica also applies to requests, so it changes only if this one has failed.
@@ -147,8 +185,13 @@ impl Notices {
                     .await;
             }
         }
-        let place = env.timeout(SILENCE_MAX, dialog.place(CONTROL_SHARD)).await;
-        self.address = place.unwrap_or_else(|_| Err(silent("the sequencer")))?;
+        self.address = match self.faster.clone() {
+            Some(faster) => faster,
+            None => {
+                let place = env.timeout(SILENCE_MAX, dialog.place(CONTROL_SHARD)).await;
+                place.unwrap_or_else(|_| Err(silent("the sequencer")))?
+            }
+        };
         let (queue, queued) = mpsc::channel(QUEUE_MAX);
         let (address, requests) = (self.address.as_str(), requests(self.tree, queued));
         let opened = async {

@@ -400,6 +400,28 @@ async fn a_primary_that_falls_silent_is_left_for_the_next() {
     assert_eq!(times(&fs, 1).await, 1);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_renewal_at_a_silent_primary_does_not_prolong_the_pause() {
+    // The renewal is due at another moment of the first attempt in each round.
+    for second in 0..30 {
+        let cluster = Cluster::new();
+        cluster.state.lock().lists_primary = true;
+        let fs = cluster.fs().await;
+        fs.session().await.unwrap();
+        cluster
+            .env
+            .sleep(Duration::from_millis(second * 1000 + 500))
+            .await;
+        let silent = cluster.state.lock().primary;
+        cluster.state.lock().silent[silent] = true;
+        cluster.fail_over();
+        let (begun, new) = (cluster.env.now(), Address::new("/new").unwrap());
+        fs.mkdir(&new, None, false).await.unwrap();
+        let (took, attempt) = (cluster.env.now() - begun, fs.config().attempt_timeout);
+        assert!(took < attempt * 5 / 4, "{took:?} in round {second}");
+    }
+}
+
 /// FOLD-S1: on the first attempt nothing can have happened.
 #[tokio::test(start_paused = true)]
 async fn a_session_that_is_gone_is_replaced() {

@@ -176,7 +176,10 @@ impl StripeScan {
         let may_answer =
             |it: &&v1::UnitRef| it.state() != v1::UnitState::Dead && !self.hub.was_late(it.unit_id);
         let units = holders(&stripe).filter(may_answer).map(|it| it.unit_id);
-        let faster = self.slow_units.choose(self.asked, units, wait.ended);
+        let faster = self
+            .slow_units
+            .delays
+            .choose(&self.asked, units, wait.ended);
         if let Some(turn) = holders(&stripe).position(|it| Some(it.unit_id) == faster) {
             tracing::debug!(
                 stripe = stripe.stripe,

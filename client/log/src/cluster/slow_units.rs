@@ -2,17 +2,13 @@
 //!
 //! Appends need only W units, so they hide a slow one. A follower reads from a single unit, and would pass its delay on to
 //! all reads, and with several shards to all changes.
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use dfs_rpc::slow_peers::SlowPeers;
 use tokio::time::Instant;
 
 /// A healthy unit gets a cut at the same time as the follower, and answers within a millisecond or two.
 const SLOW_FROM: Duration = Duration::from_millis(10);
-/// So many consecutive waits must be slow. Fewer can come from one pause of the follower itself.
-const SLOW_ANSWERS: u32 = 8;
-/// A unit is tried again after this time. Trying a slower one delays some answers.
-const KNOWN_FOR: Duration = Duration::from_secs(600);
 
 /// A follower has waited for records of a cut.
 #[derive(Clone, Copy)]
@@ -22,25 +18,18 @@ pub(super) struct Wait {
     pub(super) ended: Instant,
 }
 
-#[derive(Default)]
 pub(super) struct SlowUnits {
     last: Option<Wait>,
-    current: Option<SlowRun>,
-    known: BTreeMap<u64, Known>,
+    pub(super) delays: SlowPeers<u64>,
 }
 
-/// The consecutive slow answers of one unit.
-#[derive(Clone, Copy)]
-struct SlowRun {
-    unit: u64,
-    answers: u32,
-    shortest: Duration,
-}
-
-#[derive(Clone, Copy)]
-struct Known {
-    delay: Duration,
-    at: Instant,
+impl Default for SlowUnits {
+    fn default() -> SlowUnits {
+        SlowUnits {
+            last: None,
+            delays: SlowPeers::new(SLOW_FROM),
+        }
+    }
 }
 
 impl SlowUnits {
@@ -51,63 +40,21 @@ impl SlowUnits {
         if last.is_some_and(|it| it.cut_at == wait.cut_at) {
             return false;
         }
-        let before = self.current.take().filter(|it| it.unit == unit);
-        let (delay, now) = (wait.ended - wait.cut_at, wait.ended);
-        if delay < SLOW_FROM {
-            self.known.remove(&unit);
-            return false;
-        }
         // A follower that works for longer than it waits has caused the delay itself.
         let working_since = last.map_or(wait.cut_at, |it| it.ended.max(wait.cut_at));
-        if wait.begun - working_since > wait.ended - wait.begun {
+        let is_own = wait.begun - working_since > wait.ended - wait.begun;
+        if is_own && wait.ended - wait.cut_at >= SLOW_FROM {
+            self.delays.end_run(&unit);
             return false;
         }
-        let run = SlowRun {
-            unit,
-            answers: before.map_or(1, |it| it.answers + 1),
-            shortest: before.map_or(delay, |it| it.shortest.min(delay)),
-        };
-        if run.answers < SLOW_ANSWERS {
-            self.current = Some(run);
-            return false;
-        }
-        self.known.insert(
-            unit,
-            Known {
-                delay: run.shortest,
-                at: now,
-            },
-        );
-        true
-    }
-
-    /// Returns a unit that was not tried lately, or one that was at least twice as fast as the slow one.
-    pub(super) fn choose(
-        &mut self,
-        slow: u64,
-        units: impl Iterator<Item = u64>,
-        now: Instant,
-    ) -> Option<u64> {
-        self.known.retain(|_, it| now < it.at + KNOWN_FOR);
-        let delay_of = |unit: &u64| self.known.get(unit).map_or(Duration::ZERO, |it| it.delay);
-        let chosen = units
-            .filter(|it| delay_of(it) < delay_of(&slow) / 2)
-            .min_by_key(delay_of)?;
-        // A unit that hangs is never measured, and must not be chosen again.
-        self.known.insert(
-            chosen,
-            Known {
-                delay: Duration::MAX,
-                at: now,
-            },
-        );
-        Some(chosen)
+        self.delays.note(&unit, wait.cut_at..wait.ended)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, SLOW_ANSWERS, SlowUnits, Wait};
+    use super::{Duration, SlowUnits, Wait};
+    use dfs_rpc::slow_peers::SLOW_ANSWERS;
 
     /// Returns the units that a follower reads from, if they have these delays in ms. `None`: the unit hangs. The follower
     /// gets a cut every second, and needs `busy_ms` before it waits for the unit.
@@ -131,7 +78,7 @@ mod tests {
                     ended,
                 },
             ) {
-                visited.extend(slow.choose(unit, 0..3, ended));
+                visited.extend(slow.delays.choose(&unit, 0..3, ended));
             }
         }
         visited

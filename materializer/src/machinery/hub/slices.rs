@@ -1,8 +1,10 @@
 //! The facts about slices and buckets that the tasks of a role share.
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
+use dfs_rpc::slow_peers::SlowPeers;
 use dfs_wire::v1;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
@@ -15,6 +17,8 @@ use crate::view::Share;
 
 /// The calls into the store for other materializers. They have their own limit, because all others may wait for such calls.
 const CALLS_MAX: usize = 8;
+/// A healthy node returns a few rows within a millisecond or two.
+const SLOW_FROM: Duration = Duration::from_millis(10);
 
 pub(crate) struct Slices {
     /// `None` if the entries were never divided.
@@ -28,6 +32,8 @@ pub(crate) struct Slices {
     pub(crate) heard: Mutex<BTreeMap<u64, Share>>,
     /// The newest LSN for which each node has failed to answer. It is asked last until it has folded that LSN.
     pub(crate) refused_lsns: Mutex<BTreeMap<u64, u64>>,
+    /// The nodes that are slow to return rows. Other holders are asked before them (FOLD-D3).
+    pub(crate) slow: Mutex<SlowPeers<u64>>,
     /// The rows that this store has just gained. It does not tell others before they are durable.
     pub(crate) unsynced: Mutex<Share>,
     pub(crate) calls: Semaphore,
@@ -74,6 +80,7 @@ impl Default for Slices {
             replaced: ReplacedEntries::default(),
             heard: Mutex::default(),
             refused_lsns: Mutex::default(),
+            slow: Mutex::new(SlowPeers::new(SLOW_FROM)),
             unsynced: Mutex::default(),
             calls: Semaphore::new(CALLS_MAX),
             swept_lsn: AtomicU64::new(0),

@@ -8,7 +8,7 @@ use futures::future::{join_all, try_join_all};
 
 use super::ask_buckets::{self, Sources};
 use super::differences;
-use super::holdings::{page_of, running};
+use super::holdings::{page_of, preference, running};
 use crate::machinery::hub::RoleHub;
 use crate::slices::agree;
 use crate::state::slices;
@@ -56,8 +56,7 @@ fn candidates(hub: &RoleHub, key: &Bytes) -> Vec<(Chance, u64)> {
     {
         all.push((Chance::OwnStore, own));
     }
-    // Each node prefers those after it, which spreads the requests.
-    all.sort_by_key(|(chance, id)| (*chance, id.wrapping_sub(own)));
+    all.sort_by_cached_key(|(chance, id)| (*chance, preference(hub, *id)));
     all
 }
 

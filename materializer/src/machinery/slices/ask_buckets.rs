@@ -95,16 +95,13 @@ pub(crate) async fn compare(hub: Arc<RoleHub>) {
     }
 }
 
-/// Returns this node, and then the running ones after it, which spreads the requests.
+/// Returns this node and the running ones, the preferred one first.
 fn nodes(hub: &RoleHub) -> Vec<u64> {
-    let own = hub.owner.node_id;
-    let mut all = Vec::from_iter(
-        holdings::running(&hub.members())
-            .map(|it| it.node_id)
-            .chain([own]),
-    );
-    all.sort_by_key(|id| id.wrapping_sub(own));
-    all.dedup();
+    let mut all = Vec::from_iter(holdings::running(&hub.members()).map(|it| it.node_id));
+    if !all.contains(&hub.owner.node_id) {
+        all.push(hub.owner.node_id);
+    }
+    all.sort_by_cached_key(|id| holdings::preference(hub, *id));
     all
 }
 

@@ -3,6 +3,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use dfs_rpc::slow_peers::is_small;
 use dfs_wire::v1::slice_answer::Answer;
 use dfs_wire::v1::slice_request::Wanted as Asked;
 use dfs_wire::{Code, Refusal, v1};
@@ -21,6 +22,17 @@ const EVERY: Duration = Duration::from_secs(2);
 pub(crate) fn running(members: &v1::Members) -> impl Iterator<Item = &v1::Member> {
     let all = members.members.iter();
     all.filter(|it| it.is_materializer() && !it.gone && !it.removed)
+}
+
+/// Returns the place of a node among equal holders. Slow ones come last. Otherwise each node prefers itself, and then
+/// those after it, which spreads the requests.
+pub(super) fn preference(hub: &RoleHub, node_id: u64) -> impl Ord + use<> {
+    let delay = hub.slices.slow.lock().delay_of(&node_id, hub.env.now());
+    // Similar delays count as equal, or one node of a busy cluster would get all requests.
+    (
+        delay.as_millis().checked_ilog(4),
+        node_id.wrapping_sub(hub.owner.node_id),
+    )
 }
 
 /// Asks one node, which may be this one. Returns `None` if it lacks the rows. An error names the node.
@@ -50,6 +62,7 @@ async fn ask(hub: &RoleHub, node_id: u64, wanted: Asked) -> Result<Answer, Refus
         Asked::Rows(rows) => rows.lsn,
         Asked::Holding(_) | Asked::Digests(_) => 0,
     };
+    let is_scan = matches!(&wanted, Asked::Rows(rows) if rows.only_digest || rows.only_size);
     let request = v1::SliceRequest {
         wanted: Some(wanted),
     };
@@ -58,8 +71,13 @@ async fn ask(hub: &RoleHub, node_id: u64, wanted: Asked) -> Result<Answer, Refus
         .peers
         .ask(&hub.env, connector, &member.address, request);
     let invalid = || Refusal::new(Code::Invalid, &member.address, "its answer is empty");
+    let begun = hub.env.now();
     let answer = asked.await.and_then(|it| it.answer.ok_or_else(invalid));
     let held = match &answer {
+        Ok(Answer::Page(page)) if !is_scan && is_small(page) => {
+            hub.slices.slow.lock().note(&node_id, begun..hub.env.now());
+            return answer;
+        }
         Ok(Answer::Page(_) | Answer::Digests(_)) => return answer,
         Ok(Answer::Holding(_)) if is_behind(hub, member) => Share::default(),
         Ok(Answer::Holding(holding)) => Share {
