@@ -5,6 +5,7 @@ use super::spares::is_outside_set;
 use dfs_cli::figures;
 use dfs_wire::roles::ShardRole;
 use dfs_wire::{Refusal, v1};
+use std::collections::BTreeSet;
 
 const START_ANOTHER: &str = "Start another one first: dfsctl serve materializer --config FILE";
 
@@ -46,9 +47,9 @@ pub(crate) fn heirs(seen: &Seen, node_id: u64) -> usize {
         .count()
 }
 
-/// Returns the setting `shard_replicas`, if the primary has answered.
+/// Returns the setting `shard_replicas`, if a materializer has answered.
 pub(crate) fn replicas_wanted(seen: &Seen) -> Option<usize> {
-    Some(seen.primary()?.1.settings?.replicas as usize)
+    Some(seen.settings()?.replicas as usize)
 }
 
 /// Returns why the drain cannot end without a further materializer.
@@ -63,8 +64,7 @@ pub(crate) fn shortage(seen: &Seen, node_id: u64) -> Option<Shortage> {
         return Some(Shortage { why, advice: more });
     }
     let slices = Slices::all(seen).max_by_key(|it| it.map.copies)?;
-    // The cluster has no more copies than replicas.
-    let copies = (slices.map.copies as usize).min(replicas_wanted(seen)?);
+    let copies = slices.map.copies_among(replicas_wanted(seen)?);
     (heirs < copies).then(|| {
         let (parts, heirs) = (
             slices.of.parts(),
@@ -77,26 +77,48 @@ pub(crate) fn shortage(seen: &Seen, node_id: u64) -> Option<Shortage> {
     })
 }
 
+/// Returns the draining materializers that still have something to pass on.
+pub(crate) fn unfinished(seen: &Seen) -> impl Iterator<Item = u64> {
+    let stores = |node_id| Slices::all(seen).any(|it| it.is_stored_by(node_id));
+    let all = seen.status.materializers.iter();
+    all.filter(move |(it, reply)| it.draining && (!has_left_set(it, reply) || stores(it.node_id)))
+        .map(|(it, _)| it.node_id)
+}
+
+/// Returns the rack that would have all copies of slices or buckets after the drain, unless it has them already.
+pub(crate) fn last_rack(seen: &Seen, node_id: u64) -> Option<&str> {
+    let all = seen.status.materializers.iter().map(|(member, _)| member);
+    let own = all.clone().find(|it| it.node_id == node_id)?;
+    let staying = all.filter(|it| !it.draining && !it.gone && it.node_id != node_id);
+    let racks = BTreeSet::from_iter(staying.map(|it| it.rack.as_str()));
+    let has_copies = Slices::all(seen).any(|it| it.map.copies > 1);
+    let only = racks.first().filter(|_| has_copies && racks.len() == 1);
+    only.copied().filter(|rack| *rack != own.rack)
+}
+
 /// Returns what the drain waits for. `None`: the materializer has nothing left to pass on.
 pub(crate) fn awaited(seen: &Seen, node_id: u64) -> Option<String> {
+    let step = step(seen, node_id)?;
     if seen.members().get(node_id).is_some_and(|it| it.gone) {
         return Some("its process, which is away: start it, or remove it".to_owned());
     }
-    let step = step(seen, node_id)?;
     if let Some(shortage) = shortage(seen, node_id) {
         return Some(format!("another materializer: {}", shortage.why));
     }
-    // It is not known whether one that is away is a replica, so all are named.
+    Some(troubles(seen, node_id).fold(step, |all, next| format!("{all}; {next}")))
+}
+
+/// Names the materializers that may hold the drain up. It is not known whether one that is away is a replica.
+pub(crate) fn troubles(seen: &Seen, node_id: u64) -> impl Iterator<Item = String> {
     let all = seen.status.materializers.iter();
-    let needed = all.filter(|(it, _)| !it.draining || it.node_id == node_id);
-    let troubles = needed.filter_map(|(member, reply)| {
+    let needed = all.filter(move |(it, _)| !it.draining || it.node_id == node_id);
+    needed.filter_map(|(member, reply)| {
         Some(format!(
-            "; materializer/{} {}",
+            "materializer/{} {}",
             member.node_id,
             trouble(member, reply)?
         ))
-    });
-    Some(step + &String::from_iter(troubles))
+    })
 }
 
 /// Returns the next step of the drain that is not done.
@@ -109,12 +131,8 @@ fn step(seen: &Seen, node_id: u64) -> Option<String> {
             "a replica that has caught up and has free space, to become the primary".to_owned(),
         );
     }
-    // A role that is starting reports no shards, although it may be a replica.
     let mut all = seen.status.materializers.iter();
-    let is_outside = all.any(|(member, reply)| {
-        member.node_id == node_id && reply.as_ref().is_ok_and(|it| is_outside_set(member, it))
-    });
-    if !is_outside {
+    if !all.any(|(member, reply)| member.node_id == node_id && has_left_set(member, reply)) {
         return Some("all other replicas to be ready".to_owned());
     }
     let is_named = |it: &v1::Slice| it.node_ids.contains(&node_id);
@@ -125,6 +143,17 @@ fn step(seen: &Seen, node_id: u64) -> Option<String> {
         moving.of.parts(),
         moving.of.command()
     ))
+}
+
+/// A role that is starting reports no shards, although it may be a replica. For one that is away, the last keep-alive counts.
+fn has_left_set(
+    member: &v1::Member,
+    reply: &Result<v1::MaterializerStatusAnswer, Refusal>,
+) -> bool {
+    match reply {
+        Ok(answer) => is_outside_set(member, answer),
+        Err(_) => member.gone && member.applied_lsn > 0 && member.replica_of.is_empty(),
+    }
 }
 
 /// Says why a materializer holds a drain up, and what helps.

@@ -258,6 +258,15 @@ impl<'a> Slices<'a> {
         stored.filter(|place| holders(*place) == others).count()
     }
 
+    /// Returns whether a node has a slice, or is to get one. A node that does not say so may have some until all have moved.
+    pub(crate) fn is_stored_by(&self, node_id: u64) -> bool {
+        let Some(own) = self.shares.iter().find(|it| it.member.node_id == node_id) else {
+            return false;
+        };
+        let has_any = |all: &[u32]| self.places().any(|place| all.contains(&place));
+        has_any(&own.assigned) || own.held.map_or_else(|| !self.are_settled(), has_any)
+    }
+
     /// Returns whether a node runs, and has a slice that no other running materializer has.
     pub(crate) fn runs_alone(&self, node_id: u64) -> bool {
         let runs = self.count(|it| it.member.node_id == node_id && it.runs()) > 0;

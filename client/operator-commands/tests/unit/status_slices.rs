@@ -9,7 +9,7 @@ use dfs_wire::{Code, Refusal, v1};
 use prost::Message;
 
 /// Returns a cluster with three materializers, which hold these of two slices. Node 0 is to store only the second.
-fn holding(held: [&[u32]; 3]) -> Seen {
+pub(super) fn holding(held: [&[u32]; 3]) -> Seen {
     let slices = [[1, 2], [0, 1]].map(|nodes| v1::Slice {
         node_ids: nodes.to_vec(),
         ..Default::default()
@@ -41,7 +41,7 @@ fn entries(seen: &Seen) -> Slices<'_> {
     Slices::of(seen, Divided::Entries).unwrap()
 }
 
-fn kill(seen: &mut Seen, node: usize) {
+pub(super) fn kill(seen: &mut Seen, node: usize) {
     let (member, answer) = &mut seen.status.materializers[node];
     member.gone = true;
     *answer = Err(Refusal::new(Code::Unavailable, "the node", "it is down"));

@@ -2,6 +2,7 @@
 use crate::host::{Host, problem};
 use crate::system::{System, assert_equal_trees, copy_directory, lsn, until};
 use serde_json::Value;
+use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
 const NAMES: [&str; 3] = ["one", "two", "three"];
@@ -388,7 +389,24 @@ fn a_drain_waits_for_a_replica_that_is_away_and_names_it() {
         "{}",
         late.stderr
     );
+    let noted = host
+        .system
+        .run(["node", "drain", &three, "--dry-run"])
+        .stderr;
+    assert!(noted.contains(&cause), "{noted}");
     read_all(&host, "during-the-drain");
+
+    // A command that waits ends when the drain has become impossible.
+    let mut waiting = host
+        .system
+        .command(["node", "drain", &three, "--deadline", "1m"]);
+    let mut waiting = waiting.stderr(Stdio::piped()).spawn().expect("it starts");
+    let mut said = BufReader::new(waiting.stderr.take().expect("it is piped")).lines();
+    assert!(said.any(|line| line.expect("it is text").contains("waits for")));
+    host.system.ok(["shard", "copies", "3"]);
+    assert!(said.any(|line| line.expect("it is text").contains("cannot finish")));
+    assert_eq!(waiting.wait().expect("it has run").code(), Some(11));
+    host.system.ok(["shard", "copies", "2"]);
     start(&mut host, &["two"]);
     host.system
         .steps(&format!("node drain {three} --deadline 1m; verify slices"));

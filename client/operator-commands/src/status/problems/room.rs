@@ -1,8 +1,8 @@
 //! Finds out whether there are too few members, or too little space, for the copies of files and the replicas of the
 //! tree. Pure.
 use super::{Problem, disks, outdated};
-use crate::status::Seen;
 use crate::status::slices::Slices;
+use crate::status::{Seen, materializer_drains};
 use dfs_cli::figures;
 use dfs_wire::jobs::Kind;
 use dfs_wire::limits::EXTENT_BYTES_MAX;
@@ -42,13 +42,19 @@ pub(crate) fn unmet_settings(seen: &Seen) -> Vec<Problem> {
 /// Returns how many replicas the cluster has once all materializers have joined. Those that are away count, because
 /// they have a problem of their own.
 pub(crate) fn possible_replicas(seen: &Seen) -> usize {
-    let there = seen.staying_materializers();
+    let there = with_tree(seen);
     setting(seen, Setting::ShardReplicas).map_or(there, |allowed| there.min(allowed))
+}
+
+/// Counts the materializers that have the tree, or could get it. One whose drain is not finished counts, because advice to
+/// require fewer would make it delete copies that no other one has received.
+fn with_tree(seen: &Seen) -> usize {
+    seen.staying_materializers() + materializer_drains::unfinished(seen).count()
 }
 
 /// `allowed` is the setting `shard_replicas`.
 fn too_few_holders(seen: &Seen, slices: &Slices<'_>, allowed: usize) -> Option<Problem> {
-    let (copies, there) = (slices.map.copies as usize, seen.staying_materializers());
+    let (copies, there) = (slices.map.copies as usize, with_tree(seen));
     let start = "start more materializers: dfsctl serve materializer --config FILE";
     let raise = format!("allow more replicas: dfsctl config set shard_replicas {copies}");
     let more = match (there < copies, allowed < copies) {
@@ -118,7 +124,8 @@ pub(crate) fn reported(start_up: &v1::StartUp) -> String {
 }
 
 pub(super) fn is_repair_paused(seen: &Seen) -> bool {
-    in_force(seen).is_some_and(|settings| Kind::Repair.is_paused(settings))
+    seen.settings()
+        .is_some_and(|settings| Kind::Repair.is_paused(settings))
 }
 
 /// While the repair of files is paused, each further failure may be the one that loses data.
@@ -133,15 +140,7 @@ fn copies(seen: &Seen) -> usize {
 }
 
 fn setting(seen: &Seen, setting: Setting) -> Option<usize> {
-    Some(settings::of(setting).get(in_force(seen)?) as usize)
-}
-
-/// Returns the settings of the materializer that has folded most.
-fn in_force(seen: &Seen) -> Option<&v1::Settings> {
-    let answers = seen.status.materializers.iter();
-    let answers = answers.filter_map(|(_, answer)| answer.as_ref().ok());
-    let newest = answers.max_by_key(|answer| answer.applied_lsn)?;
-    newest.settings.as_ref()
+    Some(settings::of(setting).get(seen.settings()?) as usize)
 }
 
 /// FOLD-B0: with three copies or more, one may be missing at first.
@@ -275,7 +274,15 @@ pub(super) fn full_stores(seen: &Seen) -> Vec<Problem> {
             false => "if it becomes the primary, it will accept only deletions",
         };
         let what = format!("the disk of the materializer of node {id} is full: {refuses}");
-        let act = "free some space on it, or make it larger";
+        let needed = seen
+            .space_at(&member.address)
+            .map_or_else(String::new, |it| {
+                format!(
+                    ", until more than {} are free",
+                    figures::bytes(it.headroom())
+                )
+            });
+        let act = format!("free some space on it, or make it larger{needed}");
         Problem::of(what).act(act).stops(is_primary)
     };
     full.map(problem).collect()
@@ -322,7 +329,7 @@ fn too_few_units(seen: &Seen, copies: usize) -> Option<Problem> {
 
 /// A single replica is no problem unless a user has asked for more than the default.
 fn too_few_replicas(seen: &Seen, wanted: usize) -> Option<Problem> {
-    let there = seen.staying_materializers();
+    let there = with_tree(seen);
     let default = settings::of(Setting::ShardReplicas).default as usize;
     let have = figures::count(there as u64, "materializer has", "materializers have");
     let what = format!("only {have} the tree, and the setting shard_replicas requires {wanted}");

@@ -5,12 +5,12 @@ use crate::following::{Look, Pace, follow};
 use crate::status::Seen;
 use crate::status::gather::gather;
 use crate::status::materializer_drains::{
-    Shortage, awaited, drained, heirs, replicas_wanted, shortage,
+    Shortage, awaited, drained, heirs, last_rack, replicas_wanted, shortage, troubles, unfinished,
 };
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
-use dfs_cli::figures;
+use dfs_cli::{figures, quote};
 use dfs_wire::v1;
 use dfs_wire::v1::admin_request::Op;
 use serde_json::json;
@@ -91,8 +91,15 @@ async fn wait(group: &Group<'_>, node_id: u64, name: &str, args: &Args) -> Outco
         if seen.is_led() {
             check_draining(&seen.members(), node_id, name)?;
         }
-        let lines = awaited(&seen, node_id).map(|it| vec![format!("waits for {it}")]);
-        Ok(lines.map_or(Look::Ended(()), Look::GoesOn))
+        let Some(awaited) = awaited(&seen, node_id) else {
+            return Ok(Look::Ended(()));
+        };
+        // Another drain may have begun at the same time.
+        let needs_heirs = seen.is_led() && unfinished(&seen).any(|it| it == node_id);
+        match shortage(&seen, node_id).filter(|_| needs_heirs) {
+            Some(shortage) => Err(cannot_end(&seen, node_id, shortage)),
+            None => Ok(Look::GoesOn(vec![format!("waits for {awaited}")])),
+        }
     };
     follow(group.call, pace, late(name, args), step).await
 }
@@ -104,13 +111,7 @@ fn check_heirs(call: &Call, seen: &Seen, node_id: u64, args: &Args) -> Outcome {
     }
     let heirs = heirs(seen, node_id);
     match shortage(seen, node_id) {
-        Some(Shortage { why, advice }) if !args.no_wait => {
-            let what = match seen.members().get(node_id).is_some_and(|it| it.draining) {
-                true => format!("materializer/{node_id} is draining, but cannot finish"),
-                false => format!("cannot drain materializer/{node_id}"),
-            };
-            return Err(Failure::new(Exit::State, what, why, advice));
-        }
+        Some(shortage) if !args.no_wait => return Err(cannot_end(seen, node_id, shortage)),
         Some(Shortage { why, advice }) => call.messages.warning(&format!(
             "warning: the drain cannot end yet: {why}\n  do: {advice}"
         )),
@@ -121,7 +122,33 @@ fn check_heirs(call: &Call, seen: &Seen, node_id: u64, args: &Args) -> Outcome {
         }
         None => {}
     }
+    if let Some(rack) = last_rack(seen, node_id) {
+        let place = match rack {
+            "" => "no other running materializer has a rack".to_owned(),
+            rack => format!(
+                "all other running materializers are in {}",
+                quote::one_line(rack)
+            ),
+        };
+        call.messages.warning(&format!(
+            "warning: {place}, so the copies of slices and buckets will no longer be in two racks\n  \
+             do: start a materializer in another rack"
+        ));
+    }
+    // A real drain names them while it waits.
+    for trouble in troubles(seen, node_id).filter(|_| call.options.dry_run) {
+        call.messages
+            .note(&format!("the drain may have to wait: {trouble}"));
+    }
     Ok(())
+}
+
+fn cannot_end(seen: &Seen, node_id: u64, shortage: Shortage) -> Failure {
+    let what = match seen.members().is_draining(node_id) {
+        true => format!("materializer/{node_id} is draining, but cannot finish"),
+        false => format!("cannot drain materializer/{node_id}"),
+    };
+    Failure::new(Exit::State, what, shortage.why, shortage.advice)
 }
 
 /// Fails if somebody else has ended the drain.

@@ -1,0 +1,64 @@
+//! Tests what `status` and `node drain` conclude about draining materializers.
+use super::super::Seen;
+use super::super::materializer_drains::{awaited, last_rack};
+use super::super::problems::unmet_settings;
+use super::slices::{holding, kill};
+
+/// Returns three replicas with two copies of each slice. Node 1 is the primary, and node 3 has left the set.
+fn with_drained_fourth() -> Seen {
+    let mut seen = holding([&[1], &[0, 1], &[0]]);
+    let mut fourth = seen.status.materializers[0].clone();
+    (fourth.0.node_id, fourth.0.draining, fourth.0.applied_lsn) = (3, true, 9);
+    let report = fourth.1.as_mut().unwrap().slices.as_mut().unwrap();
+    report.held.clear();
+    seen.status.materializers.push(fourth);
+    for (member, answer) in &mut seen.status.materializers {
+        let answer = answer.as_mut().unwrap();
+        answer.settings.get_or_insert_default().replicas = 4;
+        member.replica_of = Vec::from_iter((member.node_id < 3).then_some(0));
+        if member.node_id != 1 {
+            answer.role = "replica".into();
+        }
+    }
+    seen
+}
+
+#[test]
+fn no_advice_makes_a_waiting_drain_give_up_copies() {
+    let mut seen = with_drained_fourth();
+    for node in [0, 2] {
+        seen.status.materializers[node].0.draining = true;
+    }
+    let all = unmet_settings(&seen).into_iter().map(|it| it.act);
+    let advice = Vec::from_iter(all.filter(|it| it.contains("materializer")));
+    assert_eq!(advice.len(), 1, "{advice:?}");
+    assert!(
+        advice[0].ends_with("config set shard_replicas 3"),
+        "{advice:?}"
+    );
+}
+
+#[test]
+fn a_stopped_materializer_is_drained_if_it_had_left_the_set() {
+    let mut seen = with_drained_fourth();
+    kill(&mut seen, 3);
+    assert_eq!(awaited(&seen, 3), None);
+    seen.status.materializers[3].0.replica_of = vec![0];
+    assert!(awaited(&seen, 3).is_some());
+    // A new leader of the sequencers has never heard it.
+    let member = &mut seen.status.materializers[3].0;
+    (member.replica_of, member.applied_lsn) = (Vec::new(), 0);
+    assert!(awaited(&seen, 3).is_some());
+}
+
+#[test]
+fn only_the_drain_of_the_last_materializer_in_a_second_rack_leaves_one_rack() {
+    let mut seen = with_drained_fourth();
+    let all = seen.status.materializers.iter_mut();
+    for ((member, _), rack) in all.zip(["a", "b", "b", "c"]) {
+        member.rack = rack.into();
+    }
+    assert_eq!([0, 1].map(|id| last_rack(&seen, id)), [Some("b"), None]);
+    seen.status.materializers[0].0.rack = "b".into();
+    assert_eq!(last_rack(&seen, 0), None);
+}
