@@ -55,9 +55,11 @@ fn a_client_leaves_a_slow_materializer() {
                 let mut times = Vec::new();
                 for _ in 0..ROUNDS {
                     times.push(time_of(&fs, stat(&fs, "d/file-000")).await);
+                    // Commands show the names of the owners too.
+                    times.push(time_of(&fs, async { fs.access_so_far().await.unwrap() }).await);
                 }
                 // A client that has just opened its session may read from the primary for the first time.
-                assert_fast(&times[if has_session { 0 } else { 10 }..], name);
+                assert_fast(&times[if has_session { 0 } else { 20 }..], name);
             }
         }
     });

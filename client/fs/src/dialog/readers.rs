@@ -47,6 +47,20 @@ pub(super) fn is_look_up(op: &Op) -> bool {
     )
 }
 
+/// Returns whether this is a part of ordinary reading. The other kinds are rare, or need the primary.
+fn may_move(op: &Op) -> bool {
+    is_look_up(op)
+        || matches!(
+            op,
+            Op::Access(_)
+                | Op::Can(_)
+                | Op::Feed(_)
+                | Op::Groups(_)
+                | Op::PathHistory(_)
+                | Op::Settings(_)
+        )
+}
+
 /// Returns the LSN of the state that an answer shows. `None`: it is a refusal that another materializer might not give.
 fn lsn_of(answer: &v1::Answer) -> Option<u64> {
     let Some(Body::Refusal(refusal)) = &answer.body else {
@@ -58,11 +72,10 @@ fn lsn_of(answer: &v1::Answer) -> Option<u64> {
 }
 
 impl Dialog {
-    /// Returns the materializer for the first attempt of a read, if the usual one is slow. Other kinds may need the primary.
+    /// Returns the materializer for the first attempt of a read, if the usual one is slow.
     pub(super) fn reader_for(&self, op: &Op) -> Option<String> {
         let (address, until) = self.readers.lock().chosen.clone()?;
-        let may_move = is_look_up(op) || matches!(op, Op::Feed(_));
-        (may_move && self.env.now() < until).then_some(address)
+        (may_move(op) && self.env.now() < until).then_some(address)
     }
 
     /// Returns false if the usual materializer must be asked instead. The reader is given up if it has failed, or stays
