@@ -2,12 +2,10 @@
 
 use std::fmt::Debug;
 use std::fs::{self, Permissions};
-use std::future::poll_fn;
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::Path;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, LazyLock};
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use dfs_fs::{Address, Code, Fs, When, source_of};
@@ -49,36 +47,36 @@ async fn a_large_put_goes_on_where_it_was_cut_off() {
     let (from, to) = (dir.path().join("from"), dir.path().join("to"));
     write(&from, 3 * PIECE as usize + 5, 0o640);
     set_times(&from, 1_000_000_000, 7);
-    cut_off(&fs, &from, "/f").await;
+    cut_off(&cluster, &fs, &from, "/f").await;
     let second = put_in_pieces(&fs, &from, "/f").await;
     assert!(second.failures.is_empty(), "{:?}", second.failures);
     let (moved, kept) = (second.counts.bytes, second.counts.skipped_bytes);
-    assert!(kept >= PIECE && kept % PIECE == 0, "{kept}");
-    assert_eq!(moved + kept, 3 * PIECE + 5);
+    assert_eq!((moved, kept), (2 * PIECE + 5, PIECE));
     assert_eq!(names(&fs).await, ["f"]);
     get(&fs, "/f", &to).await;
     assert_equal(&from, &to);
 }
 
-/// Goes on with a put until it has moved more than that, and no step further.
-async fn until_moved(
-    progress: &Progress,
-    bytes: u64,
-    mut put: Pin<&mut impl Future<Output: Debug>>,
-) {
-    let step = |context: &mut Context<'_>| match put.as_mut().poll(context) {
-        Poll::Ready(ended) => panic!("not cut off: {ended:?}"),
-        Poll::Pending if progress.counts().bytes > bytes => Poll::Ready(()),
-        Poll::Pending => Poll::Pending,
+/// Runs a put until the cluster has served its first change, and lost the second. The put then waits for an answer, so
+/// it cannot run further, however the threads are scheduled.
+async fn until_second_change(cluster: &Cluster, put: Pin<&mut impl Future<Output: Debug>>) {
+    cluster.fates(&[Fate::Serve, Fate::Drop]);
+    let is_lost = async {
+        while !cluster.state.lock().fates.is_empty() {
+            cluster.env.sleep(Duration::from_millis(1)).await;
+        }
     };
-    poll_fn(step).await;
+    tokio::select! {
+        ended = put => panic!("not cut off: {ended:?}"),
+        () = is_lost => {}
+    }
 }
 
-/// Cut off when its first piece is durable; what it has left.
-async fn cut_off(fs: &Fs, local: &Path, remote: &str) -> String {
-    let (progress, target) = (Arc::new(Progress::default()), at(remote));
-    let mut put = pin!(fs.put_tree(local, &target, in_pieces(), progress.clone()));
-    until_moved(&progress, PIECE, put.as_mut()).await;
+/// Ends a put when its first piece is durable. Returns the name of its unfinished file.
+async fn cut_off(cluster: &Cluster, fs: &Fs, local: &Path, remote: &str) -> String {
+    let target = at(remote);
+    let put = fs.put_tree(local, &target, in_pieces(), Arc::default());
+    until_second_change(cluster, pin!(put)).await;
     let left = names(fs).await;
     let left = left
         .iter()
@@ -93,7 +91,7 @@ async fn what_is_left_of_another_file_is_not_gone_on_with() {
     let (from, to) = (dir.path().join("from"), dir.path().join("to"));
     write(&from, 2 * PIECE as usize + 5, 0o640);
     set_times(&from, 1_000_000_000, 7);
-    let left = cut_off(&fs, &from, "/f").await;
+    let left = cut_off(&cluster, &fs, &from, "/f").await;
     // Same name, size and time, other bytes: as two machines may have them.
     fs::write(&from, vec![9; 2 * PIECE as usize + 5]).unwrap();
     set_times(&from, 1_000_000_000, 7);
@@ -150,9 +148,9 @@ async fn pieces_of_two_versions_are_not_put_together() {
     for is_written in [false, true] {
         write(&from, size, 0o640);
         set_times(&from, 1_000, 0);
-        let (progress, target) = (Arc::new(Progress::default()), at("/f"));
-        let mut put = pin!(fs.put_tree(&from, &target, in_pieces(), progress.clone()));
-        until_moved(&progress, PIECE, put.as_mut()).await;
+        let target = at("/f");
+        let mut put = pin!(fs.put_tree(&from, &target, in_pieces(), Arc::default()));
+        until_second_change(&cluster, put.as_mut()).await;
         if is_written {
             let file = fs::File::options().write(true).open(&from).unwrap();
             file.write_all_at(&[9; PIECE as usize], 0).unwrap();
@@ -211,7 +209,7 @@ async fn what_nobody_goes_on_with_goes_with_the_next_transfer_of_its_directory()
         sync(&cluster.env, from, to, options, Arc::default())
     };
     for syncs in [false, true] {
-        let left = cut_off(&fs, &large, "/gone").await;
+        let left = cut_off(&cluster, &fs, &large, "/gone").await;
         for (stays_for, cleared) in [(day, 0), (nothing, 1)] {
             let summary = match syncs {
                 true => sync(stays(stays_for)).await.unwrap(),
@@ -222,7 +220,7 @@ async fn what_nobody_goes_on_with_goes_with_the_next_transfer_of_its_directory()
             assert_eq!(names(&fs).await.contains(&left), cleared == 0);
         }
     }
-    let left = cut_off(&fs, &large, "/gone").await;
+    let left = cut_off(&cluster, &fs, &large, "/gone").await;
     for (stays_for, cleared) in [(day, 0), (nothing, 1)] {
         let (target, options) = (at("/large"), stays(stays_for));
         let one = fs.put_tree(&large, &target, options, Arc::default());
@@ -308,9 +306,10 @@ async fn a_directory_that_is_gone_is_told_after_one_piece() {
     let (fs, dir) = (cluster.fs().await, tempfile::tempdir().unwrap());
     let from = dir.path().join("from");
     write(&from, PIECE as usize + 5, 0o640);
-    let (target, progress) = (at("/d/f"), Arc::new(Progress::default()));
-    let mut put = pin!(fs.put_tree(&from, &target, in_pieces(), progress.clone()));
-    until_moved(&progress, 0, put.as_mut()).await;
+    let target = at("/d/f");
+    let mut put = pin!(fs.put_tree(&from, &target, in_pieces(), Arc::default()));
+    // The first change makes the directory.
+    until_second_change(&cluster, put.as_mut()).await;
     fs.remove(&at("/d"), true).await.unwrap();
     let summary = put.await.unwrap();
     assert_eq!(summary.failures[0].refusal.code(), Code::NotFound);
