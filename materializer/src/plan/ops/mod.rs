@@ -35,6 +35,7 @@ mod set_xattr;
 mod splice;
 mod stream_object;
 mod stream_step;
+mod stream_version;
 mod truncate;
 mod write_ranges;
 

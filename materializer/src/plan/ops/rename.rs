@@ -1,5 +1,5 @@
 //! Moves an entry to another place, and replaces an existing entry if POSIX allows it.
-use super::{Plan, kind_in_words, path_of, place};
+use super::{Plan, kind_in_words, path_of, place, stream_version};
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Planned, Unplanned};
 use crate::state::values::EntryValue;
@@ -52,6 +52,7 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::Rename) -> Result<Planned, Unpl
             place::check_entries(plan, operation, &to)?;
         }
     }
+    draft.exempt.moves_versions = stream_version::is_kept(plan, &entry, &from, &to)?;
     draft.push(Kind::Moved(moved(&from, &to, &entry)));
     touch_parents(plan, &mut draft, &from, &to, replaced.is_some());
     plan.finish(operation, draft)

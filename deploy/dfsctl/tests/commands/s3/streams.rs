@@ -218,6 +218,42 @@ fn a_locked_object_gets_the_tags_of_its_copy_and_keeps_its_lock() {
 }
 
 #[test]
+fn versions_and_markers_arrive_above_a_locked_version() {
+    let pair = Pair::with_stream("/my-bucket");
+    pair.lock_new_objects_of_target();
+    pair.at_source.ok("PUT /my-bucket?versioning=", VERSIONING);
+    let (source, target) = (&pair.at_source, &pair.at_target);
+    let id_of = |line: &str, client: &Client, bytes| {
+        let id = client.ok(line, bytes).header("x-amz-version-id").to_owned();
+        pair.send();
+        id
+    };
+    // The last key cannot be at its path.
+    for key in ["held", "p/q/held", "p//held"].map(|it| format!("/my-bucket/{it}")) {
+        let [put, get, delete] = ["PUT", "GET", "DELETE"].map(|it| format!("{it} {key}"));
+        let locked = id_of(&put, target, "kept");
+        let assert_locked = || {
+            let version = format!("{key}?versionId={locked}");
+            assert_eq!(target.ok(&format!("GET {version}"), "").text(), "kept");
+            assert_eq!(
+                target.ask(&format!("DELETE {version}")).error(),
+                "403 AccessDenied"
+            );
+        };
+        let newer = id_of(&put, source, "new");
+        assert_eq!(target.ok(&get, "").text(), "new");
+        assert_locked();
+        id_of(&format!("{delete}?versionId={newer}"), source, "");
+        let marker = id_of(&delete, source, "");
+        assert_eq!(target.ask(&get).error(), "404 NoSuchKey");
+        assert_locked();
+        id_of(&format!("{delete}?versionId={marker}"), source, "");
+        assert_eq!(target.ok(&get, "").text(), "kept");
+        assert_locked();
+    }
+}
+
+#[test]
 fn a_stream_goes_on_when_a_refused_name_is_taken_back() {
     let pair = Pair::with_stream("/my-bucket");
     let run = ["repl", "run", "s", "-q", "--until-idle"];
