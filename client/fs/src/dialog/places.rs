@@ -7,6 +7,7 @@ use dfs_rpc::trace::waits_for;
 use dfs_wire::format::ONE_COMMIT;
 use dfs_wire::{CONTROL_SHARD, Code, Refusal, v1};
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::{Dialog, Pauses};
@@ -14,6 +15,8 @@ use super::{Dialog, Pauses};
 #[derive(Default)]
 pub(crate) struct Places {
     state: Mutex<State>,
+    /// Wakes those that wait for another primary.
+    primary_named: Notify,
 }
 
 #[derive(Default)]
@@ -57,6 +60,7 @@ impl Places {
         };
         Places {
             state: Mutex::new(state),
+            primary_named: Notify::new(),
         }
     }
 
@@ -73,12 +77,21 @@ impl Places {
         state.primary(shard).or(state.current()).cloned()
     }
 
-    /// Returns whether another member is known as the primary.
-    pub(crate) fn is_replaced(&self, shard: u64, address: &str) -> bool {
-        self.state
-            .lock()
-            .primary(shard)
-            .is_some_and(|it| it != address)
+    /// Returns once another member is known as the primary.
+    pub(crate) async fn until_replaced(&self, shard: u64, address: &str) {
+        let is_replaced = || {
+            self.state
+                .lock()
+                .primary(shard)
+                .is_some_and(|it| it != address)
+        };
+        loop {
+            let named = self.primary_named.notified();
+            if is_replaced() {
+                return;
+            }
+            named.await;
+        }
     }
 
     /// Returns all addresses from the current one on, so that clients which leave a member spread over the others.
@@ -99,6 +112,7 @@ impl Places {
             .lock()
             .primaries
             .insert(shard, address.to_owned());
+        self.primary_named.notify_waiters();
     }
 
     /// Notes that this address did not serve a request, so that another one is asked next.
@@ -112,6 +126,8 @@ impl Places {
         if state.current().is_some_and(|current| current == address) {
             state.turn = state.turn.wrapping_add(1);
         }
+        // The list of members may already name a successor.
+        self.primary_named.notify_waiters();
     }
 
     /// Returns whether the sequencer may be asked again. If so, notes that it was asked now.
@@ -168,6 +184,7 @@ impl Places {
             }
         }
         state.format = members.format;
+        self.primary_named.notify_waiters();
     }
 }
 

@@ -15,8 +15,6 @@ use crate::dialog::{Dialog, Pauses, Retried, asks_again, silent};
 
 /// The lease is renewed after a third of its length, so two renewals may fail.
 const RENEW_AT: u64 = 3;
-/// A request that waits for a primary checks this often whether other requests have learned of its successor.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 pub(super) struct Keeper {
     dialog: Arc<Dialog>,
@@ -146,7 +144,8 @@ impl Keeper {
         let heard = tokio::select! {
             biased;
             heard = dialog.env.timeout(patience, asked) => heard.ok(),
-            () = replaced(&dialog, &address) => None,
+            // Changes wait for the keeper, so it stops waiting when another request has learned of a successor.
+            () = dialog.places.until_replaced(CONTROL_SHARD, &address) => return Err(silent(&address)),
         };
         let answered = match heard {
             Some(Ok(answer)) => match answer.body {
@@ -209,12 +208,5 @@ impl Keeper {
             slots: self.unopened.slots.clone(),
             extents: same.map_or_else(Arc::default, |grant| grant.extents.clone()),
         }
-    }
-}
-
-/// Returns once another primary is known. Changes wait for the keeper, so it stops waiting for the old one.
-async fn replaced(dialog: &Dialog, address: &str) {
-    while !dialog.places.is_replaced(CONTROL_SHARD, address) {
-        dialog.env.sleep(LOOK_EVERY).await;
     }
 }
