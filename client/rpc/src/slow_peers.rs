@@ -12,11 +12,6 @@ pub const KNOWN_FOR: Duration = Duration::from_secs(600);
 /// A healthy peer may need some milliseconds for a longer answer.
 const SMALL_BYTES: usize = 32 << 10;
 
-/// Returns whether the time of this answer says something about its peer.
-pub fn is_small(answer: &impl prost::Message) -> bool {
-    answer.encoded_len() <= SMALL_BYTES
-}
-
 /// The delays of peers that can replace each other.
 pub struct SlowPeers<Peer> {
     slow_from: Duration,
@@ -61,7 +56,7 @@ impl<Peer: Ord + Clone> SlowPeers<Peer> {
             shortest: delay,
             ended: wait.start,
         });
-        // One pause delays all requests that wait at the same time.
+        // Requests that wait at the same time count as one, because one pause delays them all.
         if wait.start < run.ended {
             return false;
         }
@@ -72,8 +67,20 @@ impl<Peer: Ord + Clone> SlowPeers<Peer> {
         }
         let (delay, at) = (run.shortest, wait.end);
         self.end_run(peer);
+        self.known.retain(|_, it| at < it.at + KNOWN_FOR);
         self.known.insert(peer.clone(), Known { delay, at });
         true
+    }
+
+    /// Like [`SlowPeers::note`], but ignores an answer that may be slow because it is long.
+    pub fn note_answer(
+        &mut self,
+        peer: &Peer,
+        wait: Range<Instant>,
+        answer: &impl prost::Message,
+    ) -> bool {
+        let is_fast = wait.end - wait.start < self.slow_from;
+        (is_fast || answer.encoded_len() <= SMALL_BYTES) && self.note(peer, wait)
     }
 
     /// Lets the count of its slow answers begin again.
@@ -106,7 +113,7 @@ impl<Peer: Ord + Clone> SlowPeers<Peer> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, KNOWN_FOR, SLOW_ANSWERS, SlowPeers};
+    use super::{Duration, KNOWN_FOR, SLOW_ANSWERS, SMALL_BYTES, SlowPeers};
 
     const SLOW: Duration = Duration::from_millis(10);
 
@@ -117,6 +124,17 @@ mod tests {
             let wait = first + SLOW * round..first + SLOW * (round + 1);
             assert_eq!(peers.note(&7, wait.clone()), round == SLOW_ANSWERS);
             assert!(!peers.note(&7, wait.clone()) && !peers.note(&7, wait));
+        }
+    }
+
+    #[test]
+    fn a_peer_is_not_slow_because_of_long_answers() {
+        let (mut peers, first) = (SlowPeers::new(SLOW), dfs_env::Env::real().now());
+        let (short, long) = (vec![1u8], vec![1u8; SMALL_BYTES]);
+        for round in 1..=SLOW_ANSWERS {
+            let wait = first + SLOW * round..first + SLOW * (round + 1);
+            assert!(!peers.note_answer(&7, wait.clone(), &long));
+            assert_eq!(peers.note_answer(&8, wait, &short), round == SLOW_ANSWERS);
         }
     }
 

@@ -60,13 +60,14 @@ fn shares(processes: &Processes) -> Vec<usize> {
     all.map(|name| files_in(processes, name).len()).collect()
 }
 
-pub(crate) async fn a_replica(processes: &Processes) -> &'static str {
+pub(crate) async fn replicas(processes: &Processes) -> Vec<&'static str> {
     let primary = processes.primary().await;
-    processes
-        .materializers()
-        .iter()
-        .find(|it| **it != primary)
-        .unwrap()
+    let all = processes.materializers().iter().copied();
+    all.filter(|it| *it != primary).collect()
+}
+
+pub(crate) async fn a_replica(processes: &Processes) -> &'static str {
+    replicas(processes).await[0]
 }
 
 pub(crate) async fn assert_same_digests(processes: &Processes) {

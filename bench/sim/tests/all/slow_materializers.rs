@@ -1,7 +1,7 @@
 //! Reads avoid a slow materializer if others can serve them (FOLD-D3, FOLD-R10).
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
-use crate::slices::{FILES, SEED, at, divided, put};
+use crate::slices::{FILES, SEED, at, divided, put, replicas};
 use crate::watches::catch_up;
 use dfs_fs::{Consistency, Fs, MAIN_TREE, News, When};
 use dfs_sim::{Processes, quiet_with};
@@ -51,6 +51,7 @@ fn a_client_leaves_a_slow_materializer() {
                 assert_fast(&times[10..], name);
                 // Neither a refusal nor the place of an extent, which only the primary gives, leads the reads back.
                 fs.stat(&at("missing"), When::Head).await.unwrap_err();
+                fs.reveal_key("missing").await.unwrap_err();
                 put(&fs, 0, 100_000).await.unwrap();
                 let mut times = Vec::new();
                 for _ in 0..ROUNDS {
@@ -102,11 +103,9 @@ fn a_client_whose_faster_materializer_fails_still_reads() {
         for _ in 0..ROUNDS {
             stat(&fs, "").await;
         }
-        let replicas = processes
-            .materializers()
-            .iter()
-            .filter(|it| **it != primary);
-        replicas.for_each(|name| processes.crash(name));
+        for name in replicas(&processes).await {
+            processes.crash(name);
+        }
         let mut times = Vec::new();
         for _ in 0..ROUNDS {
             times.push(time_of(&fs, stat(&fs, "")).await);
@@ -124,11 +123,9 @@ fn a_client_that_accepts_old_states_still_sees_its_own_changes() {
             stat(&fs, "").await;
         }
         assert!(time_of(&fs, stat(&fs, "")).await < SLOWER / 4);
-        let replicas = processes
-            .materializers()
-            .iter()
-            .filter(|it| **it != primary);
-        replicas.for_each(|name| processes.cut_off_from_units(name, true));
+        for name in replicas(&processes).await {
+            processes.cut_off_from_units(name, true);
+        }
         let weak = fs.with_consistency(Consistency::AtLeast(1));
         for number in 0..ROUNDS {
             let path = number.to_string();
@@ -154,12 +151,7 @@ fn entries_are_fetched_from_the_faster_holder() {
     for replica in 0..2 {
         quiet_with(SEED, |processes, [fs, ..]| async move {
             divided(&processes, &fs, 2).await;
-            let primary = processes.primary().await;
-            let mut replicas = processes
-                .materializers()
-                .iter()
-                .filter(|it| **it != primary);
-            let name = replicas.nth(replica).unwrap();
+            let name = replicas(&processes).await[replica];
             processes.slow_process(name, SLOWER);
             let mut times = Vec::new();
             for file in 0..3 * FILES {

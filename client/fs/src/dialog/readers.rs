@@ -3,12 +3,14 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use dfs_rpc::slow_peers::{KNOWN_FOR, SlowPeers, is_small};
+use dfs_rpc::slow_peers::{KNOWN_FOR, SlowPeers};
+use dfs_wire::v1;
+use dfs_wire::v1::access_request::Wanted;
 use dfs_wire::v1::answer::Body;
 use dfs_wire::v1::request::Op;
-use dfs_wire::{Code, v1};
 use tokio::time::Instant;
 
+use super::reading::lacks_log;
 use super::{Dialog, asks_again};
 
 /// A healthy materializer answers a look-up in a few milliseconds, also while it folds.
@@ -49,16 +51,12 @@ pub(super) fn is_look_up(op: &Op) -> bool {
 
 /// Returns whether this is a part of ordinary reading. The other kinds are rare, or need the primary.
 fn may_move(op: &Op) -> bool {
-    is_look_up(op)
-        || matches!(
-            op,
-            Op::Access(_)
-                | Op::Can(_)
-                | Op::Feed(_)
-                | Op::Groups(_)
-                | Op::PathHistory(_)
-                | Op::Settings(_)
-        )
+    match op {
+        // A refusal of credentials names no LSN, so it would count as a failure of the materializer.
+        Op::Access(request) => matches!(request.wanted, Some(Wanted::Table(_))),
+        Op::Can(_) | Op::Feed(_) | Op::Groups(_) | Op::PathHistory(_) | Op::Settings(_) => true,
+        _ => is_look_up(op),
+    }
 }
 
 /// Returns the LSN of the state that an answer shows. `None`: it is a refusal that another materializer might not give.
@@ -67,7 +65,7 @@ fn lsn_of(answer: &v1::Answer) -> Option<u64> {
         return Some(answer.lsn);
     };
     let code = refusal.code();
-    let is_own = asks_again(code) || matches!(code, Code::Lost | Code::Corrupt);
+    let is_own = asks_again(code) || lacks_log(code);
     Some(refusal.lsn).filter(|lsn| *lsn > 0 && !is_own)
 }
 
@@ -89,7 +87,10 @@ impl Dialog {
         let lsn = answer.and_then(lsn_of);
         let mut readers = self.readers.lock();
         if lsn.is_some_and(|lsn| lsn >= floor_lsn) {
-            readers.older = 0;
+            // An answer without a floor does not show that it has caught up.
+            if floor_lsn > 0 {
+                readers.older = 0;
+            }
             return true;
         }
         readers.older += 1;
@@ -109,14 +110,9 @@ impl Dialog {
         answer: &v1::Answer,
     ) -> Option<String> {
         let (took, now) = (wait.end - wait.start, wait.end);
-        if took >= SLOW_FROM && !is_small(answer) {
-            return None;
-        }
         let mut readers = self.readers.lock();
-        let others = readers
-            .slow
-            .note(&address, wait)
-            .then(|| self.places.in_turn());
+        let is_slow = readers.slow.note_answer(&address, wait, answer);
+        let others = is_slow.then(|| self.places.in_turn());
         let faster = others.and_then(|all| readers.slow.choose(&address, all.into_iter(), now));
         readers.last_look_up = Some((address, took));
         faster

@@ -103,9 +103,8 @@ impl Dialog {
         address: Option<String>,
         reading: &mut Reading<'_>,
     ) -> bool {
-        let (Code::Lost | Code::Corrupt, Some(address), Patience::OneAttempt) =
-            (refusal.code(), address, reading.patience)
-        else {
+        let may_ask_others = lacks_log(refusal.code()) && reading.patience == Patience::OneAttempt;
+        let Some(address) = address.filter(|_| may_ask_others) else {
             return false;
         };
         self.look_elsewhere(reading.shard, &address, refusal, reading.deadline)
@@ -251,6 +250,11 @@ pub(crate) fn asks_again(code: Code) -> bool {
         code,
         Code::Unavailable | Code::TimedOut | Code::Void | Code::Moved | Code::Busy | Code::NotYet
     )
+}
+
+/// Returns whether a materializer may refuse so because it lacks a range of the log.
+pub(super) fn lacks_log(code: Code) -> bool {
+    matches!(code, Code::Lost | Code::Corrupt)
 }
 
 /// Turns an unknown outcome into a plain failure: a read changes nothing, so its outcome is never in doubt.

@@ -3,7 +3,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dfs_rpc::slow_peers::is_small;
 use dfs_wire::v1::slice_answer::Answer;
 use dfs_wire::v1::slice_request::Wanted as Asked;
 use dfs_wire::{Code, Refusal, v1};
@@ -74,8 +73,9 @@ async fn ask(hub: &RoleHub, node_id: u64, wanted: Asked) -> Result<Answer, Refus
     let begun = hub.env.now();
     let answer = asked.await.and_then(|it| it.answer.ok_or_else(invalid));
     let held = match &answer {
-        Ok(Answer::Page(page)) if !is_scan && is_small(page) => {
-            hub.slices.slow.lock().note(&node_id, begun..hub.env.now());
+        Ok(Answer::Page(page)) if !is_scan => {
+            let wait = begun..hub.env.now();
+            hub.slices.slow.lock().note_answer(&node_id, wait, page);
             return answer;
         }
         Ok(Answer::Page(_) | Answer::Digests(_)) => return answer,
