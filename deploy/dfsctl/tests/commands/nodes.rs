@@ -93,11 +93,11 @@ fn a_group_grows_moves_its_leadership_and_shrinks() {
     system.refused(2, ["node", "drain", "sequencer/1"]);
     system.refused(2, ["node", "remove", "sequencer/1", "--lost"]);
     system.refused(3, ["node", "get", "sequencer/2"]);
-    system.refused(6, ["node", "add", &free_address(), "--timeout", "300ms"]);
+    system.refused(6, ["node", "add", &free_address(), "--timeout", "2s"]);
     // A server that accepts connections and sends nothing must not block the command.
     let mute = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let at = mute.local_addr().expect("it has one").to_string();
-    let output = system.refused_by_cluster(6, &["node", "add", &at, "--timeout", "300ms"]);
+    let output = system.refused_by_cluster(6, &["node", "add", &at, "--timeout", "2s"]);
     assert!(output.contains("it did not answer in time"), "{output}");
     let (second, two) = serve(&system, "two", &one);
     let added = system.ok(["node", "add", &two]);

@@ -379,7 +379,13 @@ fn a_drain_waits_for_a_replica_that_is_away_and_names_it() {
     let mut host = divided();
     let (two, three) = (host.materializer("two"), host.materializer("three"));
     host.stop(&["two"]);
-    host.until("it is away", |it| it["health"] == "degraded");
+    // The health changes before the sequencer misses it.
+    host.until("it is away", |it| {
+        let all = it["materializers"].as_array().into_iter().flatten();
+        let gone = all.filter(|it| it["gone"] == true);
+        gone.map(|it| format!("materializer/{}", it["node_id"]))
+            .eq([two.clone()])
+    });
     let late = host
         .system
         .run(["node", "drain", &three, "--deadline", "3s"]);

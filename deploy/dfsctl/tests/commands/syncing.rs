@@ -1,5 +1,5 @@
 //! Tests a sync that is killed in the middle: a second run transfers what is missing, and nothing twice.
-use crate::system::{System, assert_equal_trees, lsn};
+use crate::system::{System, assert_equal_trees, lsn, until};
 use std::process::Stdio;
 
 const FILES: usize = 3000;
@@ -19,23 +19,23 @@ fn what_a_killed_sync_has_moved_is_not_moved_again() {
     for i in 0..FILES {
         system.write(&format!("t/{}/{i}", i % 7), format!("file {i}"));
     }
-    let mut first = system.command(["sync", "t", "/t"]);
-    let mut first = first.stderr(Stdio::null()).spawn().expect("it runs");
-    while there(&system) == 0 {
-        std::thread::yield_now();
-    }
-    first.kill().expect("killed");
-    first.wait().expect("it ends");
-    // Requests that were sent before the kill may still take effect.
-    let mut before = there(&system);
-    loop {
-        let now = there(&system);
-        if now == before {
-            break;
+    // On a busy machine, the sync may end before it is killed.
+    let before = until("killed in the middle", || {
+        let mut first = system.command(["sync", "t", "/t"]);
+        let mut first = first.stderr(Stdio::null()).spawn().expect("it runs");
+        while there(&system) == 0 {
+            std::thread::yield_now();
         }
-        before = now;
-    }
-    assert!(before < FILES, "it was killed in the middle: {before}");
+        first.kill().expect("killed");
+        first.wait().expect("it ends");
+        // The restart ends the requests that were sent before the kill.
+        system.steps("dev down; dev up");
+        let before = there(&system);
+        if before == FILES {
+            system.steps("rm -r -y /t");
+        }
+        (before < FILES).then_some(before)
+    });
     let second = synced(&system.ok(["sync", "t", "/t", "-o", "json"]));
     assert_eq!(second["files"], FILES - before, "{second}");
     assert_eq!(second["skipped_files"], before, "{second}");
