@@ -12,6 +12,7 @@
 mod bucket_traces;
 mod commands;
 mod doctor;
+mod dry_runs;
 mod following;
 mod proof_check;
 mod rates;

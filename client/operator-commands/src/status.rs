@@ -14,6 +14,7 @@ pub(crate) mod history;
 mod json;
 pub(crate) mod losses;
 pub(crate) mod materializer_drains;
+pub(crate) mod materializer_troubles;
 mod members;
 pub(crate) mod mirror;
 pub(crate) mod problems;

@@ -2,6 +2,7 @@
 use super::access;
 use super::security::members::{Member, Members};
 use super::security::token::parse_lifetime;
+use crate::dry_runs;
 use bytes::Bytes;
 use clap::Subcommand;
 use dfs_cli::calendar;
@@ -53,6 +54,11 @@ pub struct Issue {
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let mut members = Members::of(call).await?;
+    match args {
+        Args::Issue(_) => dry_runs::warn_without(call, v1::UserRole::Administer).await,
+        Args::Rotate => dry_runs::warn_without(call, v1::UserRole::Operate).await,
+        Args::List => {}
+    }
     match args {
         Args::Issue(args) => return issue(call, &members, args).await,
         Args::Rotate if !call.options.dry_run => {

@@ -2,13 +2,14 @@
 mod topology;
 
 use super::node::asked::Group;
+use crate::dry_runs;
 use crate::status::gather::gather;
 use clap::Subcommand;
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
-use dfs_cli::figures;
 use dfs_cli::output::{Column, Item};
+use dfs_cli::{figures, quote};
 use dfs_fs::settings::of;
 use dfs_wire::v1;
 use dfs_wire::v1::admin_request::Op;
@@ -25,7 +26,7 @@ const SCRIPT_HOSTS: usize = 100;
 
 #[derive(Subcommand, Debug)]
 pub enum Args {
-    /// List the racks with their log units, and show how many groups of files still move to other racks
+    /// List the racks with their log units and materializers, and show how many groups of files still move to other racks
     #[command(after_help = "Examples:\n  dfsctl rack list\n  dfsctl rack list -o json")]
     List,
     /// Set the racks of processes, while the cluster runs
@@ -81,9 +82,10 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
 async fn list(call: &Call) -> Outcome {
     let seen = gather(&call.env, &call.connections.connector().await?).await?;
     let lsn = seen.last_lsn();
-    let columns = ["RACK", "UNITS", "HOSTS"].map(Column::text);
+    let columns = ["RACK", "UNITS", "HOSTS", "MATERIALIZERS"].map(Column::text);
     let mut list = call.output.list("RackList", columns.into());
     let members = seen.members();
+    let mut materializers = materializers_by_rack(&members);
     for (rack, units) in racks(&members.units) {
         let names: Vec<String> = units
             .iter()
@@ -91,17 +93,31 @@ async fn list(call: &Call) -> Outcome {
             .collect();
         let hosts: BTreeSet<&str> = units.iter().map(|unit| host(&unit.address)).collect();
         let hosts: Vec<&str> = hosts.into_iter().collect();
-        let shown = if rack.is_empty() { "-" } else { rack };
+        let others = materializers.remove(rack).unwrap_or_default();
+        let cells = [
+            rack.into(),
+            names.join(", "),
+            hosts.join(", "),
+            others.join(", "),
+        ];
         list.push(
             lsn,
             Item {
-                json: json!({ "rack": rack, "units": names, "hosts": hosts }),
+                json: json!({ "rack": rack, "units": names, "hosts": hosts, "materializers": others }),
                 name: rack.as_bytes().to_vec(),
-                cells: vec![shown.into(), names.join(", "), hosts.join(", ")],
+                cells: cells.map(|it| if it.is_empty() { "-".into() } else { it }).into(),
             },
         )?;
     }
     list.end(lsn, false)?;
+    for (rack, names) in materializers {
+        let place = match rack {
+            "" => "without a rack".to_owned(),
+            rack => format!("in {}, which has no log unit", quote::one_line(rack)),
+        };
+        call.messages
+            .note(&format!("{place}: {}", names.join(", ")));
+    }
     let balance = seen
         .primary()
         .and_then(|(_, primary)| primary.balance.as_ref());
@@ -142,7 +158,18 @@ fn racks(units: &[v1::UnitRef]) -> BTreeMap<&str, Vec<&v1::UnitRef>> {
     racks
 }
 
+fn materializers_by_rack(members: &v1::Members) -> BTreeMap<&str, Vec<String>> {
+    let mut racks = BTreeMap::<&str, Vec<String>>::new();
+    let all = members.members.iter();
+    for member in all.filter(|it| it.is_materializer() && !it.removed) {
+        let name = format!("materializer/{}", member.node_id);
+        racks.entry(&member.rack).or_default().push(name);
+    }
+    racks
+}
+
 async fn set(call: &Call, args: SetArgs) -> Outcome {
+    dry_runs::warn_without(call, v1::UserRole::Operate).await;
     let group = Group::find(call).await?;
     let status = group.status().await?;
     let members = status.members.unwrap_or_default();

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Healthy members answer from memory. A member that takes longer is reported and not waited for.
-pub(super) const PATIENCE: Duration = Duration::from_secs(2);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
 /// An election on normal disks takes less time, so a leader that has just gone is not reported as a problem.
 const ELECTED_WITHIN: Duration = Duration::from_millis(1_500);
 /// The same for disks on which an fsync takes half a second. This applies only while enough voters answer to elect a

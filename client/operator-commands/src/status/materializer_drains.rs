@@ -1,9 +1,9 @@
 //! Finds out how far the drain of a materializer has come, and what it waits for (FOLD-T7). Pure.
 use super::Seen;
+use super::materializer_troubles::with_troubles;
 use super::slices::Slices;
 use super::spares::is_outside_set;
 use dfs_cli::figures;
-use dfs_wire::roles::ShardRole;
 use dfs_wire::{Refusal, v1};
 use std::collections::BTreeSet;
 
@@ -105,20 +105,12 @@ pub(crate) fn awaited(seen: &Seen, node_id: u64) -> Option<String> {
     if let Some(shortage) = shortage(seen, node_id) {
         return Some(format!("another materializer: {}", shortage.why));
     }
-    Some(troubles(seen, node_id).fold(step, |all, next| format!("{all}; {next}")))
+    Some(with_troubles(step, seen, |it| may_need(node_id, it)))
 }
 
-/// Names the materializers that may hold the drain up. It is not known whether one that is away is a replica.
-pub(crate) fn troubles(seen: &Seen, node_id: u64) -> impl Iterator<Item = String> {
-    let all = seen.status.materializers.iter();
-    let needed = all.filter(move |(it, _)| !it.draining || it.node_id == node_id);
-    needed.filter_map(|(member, reply)| {
-        Some(format!(
-            "materializer/{} {}",
-            member.node_id,
-            trouble(member, reply)?
-        ))
-    })
+/// Returns whether the drain of a node may need this member. It is not known whether one that is away is a replica.
+pub(crate) fn may_need(node_id: u64, member: &v1::Member) -> bool {
+    !member.draining || member.node_id == node_id
 }
 
 /// Returns the next step of the drain that is not done.
@@ -153,22 +145,5 @@ fn has_left_set(
     match reply {
         Ok(answer) => is_outside_set(member, answer),
         Err(_) => member.gone && member.applied_lsn > 0 && member.replica_of.is_empty(),
-    }
-}
-
-/// Says why a materializer holds a drain up, and what helps.
-fn trouble(
-    member: &v1::Member,
-    reply: &Result<v1::MaterializerStatusAnswer, Refusal>,
-) -> Option<&'static str> {
-    match reply {
-        _ if member.gone => Some("is away: start it, or remove it"),
-        Err(_) => Some("does not answer"),
-        Ok(it) if !it.halted.is_empty() || !it.doubt.is_empty() => {
-            Some("has halted, or doubts its state")
-        }
-        Ok(it) if it.full => Some("has a full disk"),
-        Ok(_) if !member.stepped_down.is_empty() => Some("cannot write"),
-        Ok(it) => (it.shard_role() == Some(ShardRole::CatchingUp)).then_some("is catching up"),
     }
 }

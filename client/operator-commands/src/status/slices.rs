@@ -149,6 +149,11 @@ impl<'a> Share<'a> {
         Some(held.filter(|it| self.assigned.contains(it)).count())
     }
 
+    /// Returns how many slices it still has, but is to give up, if that is known.
+    pub(crate) fn leaving(&self) -> Option<usize> {
+        Some(self.held?.len() - self.complete()?)
+    }
+
     fn runs(&self) -> bool {
         self.state != State::Away
     }
@@ -164,7 +169,7 @@ impl<'a> Share<'a> {
     fn to_json(&self, of: Divided) -> Value {
         let fields = json!({
             "node_id": self.member.node_id, "address": self.member.address, of.parts(): self.assigned.len(),
-            "complete": self.complete(), "state": self.state.word(),
+            "complete": self.complete(), "leaving": self.leaving(), "state": self.state.word(),
             "rack": self.member.rack,
         });
         of.with_bytes(fields, self.bytes)
@@ -193,6 +198,10 @@ impl<'a> Slices<'a> {
     fn places(&self) -> impl Iterator<Item = u32> {
         let places = (0..).zip(&self.map.slices);
         places.filter_map(|(place, it)| (!it.node_ids.is_empty()).then_some(place))
+    }
+
+    fn share_of(&self, node_id: u64) -> Option<&Share<'a>> {
+        self.shares.iter().find(|it| it.member.node_id == node_id)
     }
 
     fn count(&self, is_so: impl Fn(&Share<'a>) -> bool) -> usize {
@@ -248,7 +257,7 @@ impl<'a> Slices<'a> {
 
     /// Counts the slices of a node that exactly this many other running materializers have.
     pub(crate) fn shared_with(&self, node_id: u64, others: usize) -> usize {
-        let Some(own) = self.shares.iter().find(|it| it.member.node_id == node_id) else {
+        let Some(own) = self.share_of(node_id) else {
             return 0;
         };
         let holders = |place| self.count(|it| it.member.node_id != node_id && it.may_hold(place));
@@ -260,7 +269,7 @@ impl<'a> Slices<'a> {
 
     /// Returns whether a node has a slice, or is to get one. A node that does not say so may have some until all have moved.
     pub(crate) fn is_stored_by(&self, node_id: u64) -> bool {
-        let Some(own) = self.shares.iter().find(|it| it.member.node_id == node_id) else {
+        let Some(own) = self.share_of(node_id) else {
             return false;
         };
         let has_any = |all: &[u32]| self.places().any(|place| all.contains(&place));
@@ -269,14 +278,13 @@ impl<'a> Slices<'a> {
 
     /// Returns whether a node runs, and has a slice that no other running materializer has.
     pub(crate) fn runs_alone(&self, node_id: u64) -> bool {
-        let runs = self.count(|it| it.member.node_id == node_id && it.runs()) > 0;
-        runs && self.shared_with(node_id, 0) > 0
+        self.share_of(node_id).is_some_and(Share::runs) && self.shared_with(node_id, 0) > 0
     }
 
     /// Counts the slices of which a node may have the last copy. A node that is away may have any slice, because the map
     /// soon gives its share to others (FOLD-D6).
     pub(crate) fn last_copies(&self, node_id: u64) -> usize {
-        let Some(own) = self.shares.iter().find(|it| it.member.node_id == node_id) else {
+        let Some(own) = self.share_of(node_id) else {
             return 0;
         };
         let may_have = |place: &u32| {
@@ -301,7 +309,7 @@ impl<'a> Slices<'a> {
     pub(crate) fn are_settled(&self) -> bool {
         let copies = self.map.copies as usize;
         let least = self.running_replicas().min(copies);
-        let runs = |id: &u64| self.count(|it| it.member.node_id == *id && it.runs()) > 0;
+        let runs = |id: &u64| self.share_of(*id).is_some_and(Share::runs);
         let is_placed = |it: &v1::Slice| {
             (least..=copies).contains(&it.node_ids.len()) && it.node_ids.iter().all(runs)
         };

@@ -1,7 +1,9 @@
 //! Tests what `status` and `node drain` conclude about draining materializers.
 use super::super::Seen;
 use super::super::materializer_drains::{awaited, last_rack};
+use super::super::materializer_troubles::with_troubles;
 use super::super::problems::unmet_settings;
+use super::super::slices::{Share, Slices};
 use super::slices::{holding, kill};
 
 /// Returns three replicas with two copies of each slice. Node 1 is the primary, and node 3 has left the set.
@@ -61,4 +63,23 @@ fn only_the_drain_of_the_last_materializer_in_a_second_rack_leaves_one_rack() {
     assert_eq!([0, 1].map(|id| last_rack(&seen, id)), [Some("b"), None]);
     seen.status.materializers[0].0.rack = "b".into();
     assert_eq!(last_rack(&seen, 0), None);
+}
+
+#[test]
+fn slices_that_a_draining_materializer_still_has_are_counted() {
+    let mut seen = with_drained_fourth();
+    let answer = seen.status.materializers[3].1.as_mut().unwrap();
+    answer.slices.as_mut().unwrap().held = vec![0, 1];
+    kill(&mut seen, 2);
+    let shares = Slices::all(&seen).next().unwrap().shares;
+    let leaving = Vec::from_iter(shares.iter().map(Share::leaving));
+    assert_eq!(leaving, [Some(0), Some(0), None, Some(2)]);
+}
+
+#[test]
+fn a_wait_names_a_full_disk() {
+    let mut seen = with_drained_fourth();
+    seen.status.materializers[2].1.as_mut().unwrap().full = true;
+    let line = with_troubles("moving".into(), &seen, |_| true);
+    assert_eq!(line, "moving; materializer/2 has a full disk");
 }

@@ -396,3 +396,37 @@ fn an_owner_restores_a_directory_without_history() {
     let quota = alice.system.steps("quota get /home/q/a");
     assert!(quota.contains("4 B of 5 B"), "{quota}");
 }
+
+#[test]
+fn a_dry_run_warns_of_a_role_that_the_change_needs() {
+    let alice = Alice::new();
+    for (role, lacking) in [
+        ("observe", &["operate", "administer"][..]),
+        ("operate", &["administer"]),
+        ("administer", &[]),
+    ] {
+        alice.system.steps(&format!("role set alice {role}"));
+        until("had the role", || {
+            let shown = alice.ok("whoami");
+            shown.contains(&format!("role {role}")).then_some(())
+        });
+        for (command, needed) in [
+            ("node drain unit/1 --undo", "operate"),
+            ("node transfer-leader", "operate"),
+            ("rack set 127.0.0.1 east", "operate"),
+            ("cert rotate", "operate"),
+            ("cert issue alice", "administer"),
+            ("node remove unit/1 --lost", "administer"),
+            ("node restore unit/1", "administer"),
+        ] {
+            let said = alice.run(&format!("{command} --dry-run")).stderr;
+            let warns = said.contains(&format!("this command needs the role `{needed}`"));
+            assert_eq!(
+                warns,
+                lacking.contains(&needed),
+                "{role}, {command}: {said}"
+            );
+        }
+        alice.ok("node remove unit/1 --lost --dry-run");
+    }
+}

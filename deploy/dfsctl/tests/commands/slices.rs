@@ -122,6 +122,9 @@ fn slices_outlive_a_materializer_and_all_stores() {
     assert!(notes.contains("garbage is not deleted until"), "{notes}");
     host.system
         .steps(&format!("rack set --new node/{node} east"));
+    let noted = host.system.run(["rack", "list"]).stderr;
+    let line = format!("in east, which has no log unit: materializer/{node}\n");
+    assert!(noted.contains(&line), "{noted}");
     let spread = host.system.json("shard copies --wait --deadline 1m");
     let alone = &spread["materializers"][0];
     assert_eq!(alone["rack"], "east");
@@ -400,6 +403,11 @@ fn a_drain_waits_for_a_replica_that_is_away_and_names_it() {
         .run(["node", "drain", &three, "--dry-run"])
         .stderr;
     assert!(noted.contains(&cause), "{noted}");
+    let noted = host
+        .system
+        .run(["node", "remove", &three, "--dry-run"])
+        .stderr;
+    assert!(noted.contains("is not finished: it waits for"), "{noted}");
     read_all(&host, "during-the-drain");
 
     // A command that waits ends when the drain has become impossible.

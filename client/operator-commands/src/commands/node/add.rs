@@ -2,6 +2,7 @@
 //! an address, it prints a join token.
 use super::asked::Group;
 use crate::commands::security::token::{self, TokenFlags};
+use crate::dry_runs;
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
@@ -33,6 +34,7 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
     let Some(address) = args.address else {
         return token::run(call, args.token).await;
     };
+    dry_runs::warn_without(call, v1::UserRole::Administer).await;
     let group = Group::find(call).await?;
     let own = group.status_of(&address).await?;
     let id = own.voter;

@@ -4,6 +4,7 @@ mod materializer;
 use super::asked::Group;
 use super::named::Named;
 use super::{list, missing_units, named, refusals};
+use crate::dry_runs;
 use crate::following::{Late, Look, Pace, follow};
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
@@ -48,6 +49,7 @@ pub struct Args {
 }
 
 pub(super) async fn run(call: &Call, args: Args) -> Outcome {
+    dry_runs::warn_without(call, v1::UserRole::Operate).await;
     let member = match &args.member {
         address @ Named::Address(_) => {
             let status = Group::find(call).await?.status_for_change().await?;

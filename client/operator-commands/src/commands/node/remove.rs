@@ -5,8 +5,10 @@ use super::list::{all_named, one};
 use super::named::Named;
 use super::refusals;
 use super::row::{Row, State, rows};
+use crate::dry_runs;
 use crate::status::Seen;
 use crate::status::gather::{gather, gather_from_leader, patiently};
+use crate::status::materializer_drains::awaited;
 use crate::status::problems::groups::alone_without;
 use crate::status::problems::removal::{Irreplaceable, irreplaceable, state_name};
 use crate::status::slices::{Divided, Slices};
@@ -51,6 +53,7 @@ enum Removal {
 }
 
 pub(super) async fn run(call: &Call, args: Args) -> Outcome {
+    dry_runs::warn_without(call, v1::UserRole::Administer).await;
     let group = Group::find(call).await?;
     let status = group.status_for_change().await?;
     finish_unlisted(&group, &status, &args).await?;
@@ -270,6 +273,11 @@ async fn check_loss(group: &Group<'_>, name: &Named, args: &Args) -> Outcome<v1:
             return Err(refusal.naming(what).into());
         }
     };
+    if let Some(awaited) = awaited(&seen, id).filter(|_| seen.members().is_draining(id)) {
+        call.messages.note(&format!(
+            "the drain of {name} is not finished: it waits for {awaited}"
+        ));
+    }
     let Some(risk) = irreplaceable(&seen, id) else {
         Box::pin(save_last_slices(call, &seen, id, args)).await?;
         for note in last_slices(&seen, name, id) {

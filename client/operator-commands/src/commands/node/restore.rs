@@ -1,6 +1,7 @@
 //! `dfsctl node restore`: restores a removed unit with its data, or ends the drain of a unit.
 use super::asked::Group;
 use super::{named, refusals};
+use crate::dry_runs;
 use dfs_cli::call::Call;
 use dfs_cli::failure::Outcome;
 use dfs_wire::v1;
@@ -16,6 +17,7 @@ pub struct Args {
 }
 
 pub(super) async fn run(call: &Call, args: Args) -> Outcome {
+    dry_runs::warn_without(call, v1::UserRole::Administer).await;
     let group = Group::find(call).await?;
     let (unit_id, name) = (args.unit, format!("unit/{}", args.unit));
     let dry_run = call.options.dry_run;

@@ -1,6 +1,7 @@
 //! `dfsctl node transfer-leader`: makes another sequencer the leader.
 use super::asked::{Group, request};
 use super::{named, refusals};
+use crate::dry_runs;
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
@@ -20,6 +21,7 @@ pub struct Args {
 }
 
 pub(super) async fn run(call: &Call, args: Args) -> Outcome {
+    dry_runs::warn_without(call, v1::UserRole::Operate).await;
     let group = Group::find(call).await?;
     let before = group.status_for_change().await?;
     let (from, mut to) = (OnceLock::new(), args.to.unwrap_or(0));

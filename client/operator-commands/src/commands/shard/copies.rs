@@ -1,6 +1,7 @@
 //! `dfsctl shard copies`: shows and sets how many materializers store each slice of the entries, or each bucket of the block map.
 use crate::following::{Late, Look, Pace, follow};
 use crate::status::gather::{Seen, gather};
+use crate::status::materializer_troubles::with_troubles;
 use crate::status::problems::possible_replicas;
 use crate::status::slices::{Divided, Share, Slices, State};
 use crate::status::spares;
@@ -175,7 +176,8 @@ async fn wait(call: &Call, args: &Args, lsn: u64) -> Outcome<Seen> {
                 return Err(replaced(it.of));
             }
             Some(it) if !it.are_settled() || may_spread(it.in_one_rack()) => {
-                Some(format!("{} {}", it.of.title(), it.line()))
+                let state = format!("{} {}", it.of.title(), it.line());
+                Some(with_troubles(state, &seen, |_| true))
             }
             Some(it) if is_asked(it.map.copies) => None,
             // A materializer that catches up may not have reached the first map.
@@ -257,6 +259,7 @@ fn show(call: &Call, seen: &Seen, of: Divided) -> Outcome {
 fn table(slices: &Slices<'_>) -> String {
     let has_racks = slices.shares.iter().any(|it| !it.member.rack.is_empty());
     let has_entries = slices.of == Divided::Entries;
+    let is_any_leaving = slices.shares.iter().any(|it| it.leaving() > Some(0));
     let columns = [
         Some(Column::text("MATERIALIZER")),
         Some(Column::figure(if has_entries {
@@ -268,6 +271,7 @@ fn table(slices: &Slices<'_>) -> String {
         Some(Column::figure("COMPLETE")),
         Some(Column::text("STATE")),
         has_racks.then_some(Column::text("RACK")),
+        is_any_leaving.then_some(Column::figure("LEAVING")),
     ];
     let row = |it: &Share<'_>| {
         let cells = [
@@ -280,6 +284,7 @@ fn table(slices: &Slices<'_>) -> String {
             it.complete().map_or("-".to_owned(), |it| it.to_string()),
             it.state.word().to_owned(),
             quote::shown(it.member.rack.as_bytes()),
+            it.leaving().map_or("-".to_owned(), |it| it.to_string()),
         ];
         let shown = cells
             .into_iter()

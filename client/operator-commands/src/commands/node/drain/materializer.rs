@@ -5,8 +5,9 @@ use crate::following::{Look, Pace, follow};
 use crate::status::Seen;
 use crate::status::gather::gather;
 use crate::status::materializer_drains::{
-    Shortage, awaited, drained, heirs, last_rack, replicas_wanted, shortage, troubles, unfinished,
+    Shortage, awaited, drained, heirs, last_rack, may_need, replicas_wanted, shortage, unfinished,
 };
+use crate::status::materializer_troubles::troubles;
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
@@ -42,7 +43,11 @@ pub(super) async fn drain(call: &Call, node_id: u64, args: &Args) -> Outcome {
     let member = members.get(node_id).cloned().unwrap_or_default();
     let is_idle = undo && status.is_of_leader() && !member.draining;
     if !undo {
-        check_heirs(call, &look(&group).await?, node_id, args)?;
+        let seen = look(&group).await?;
+        if awaited(&seen, node_id).is_some() {
+            check_heirs(call, &seen, node_id, args)?;
+            warn_of_effects(call, &seen, node_id);
+        }
     }
     if !dry_run && !is_idle {
         group.ask(Op::DrainMaterializer(asked)).await?;
@@ -94,7 +99,7 @@ async fn wait(group: &Group<'_>, node_id: u64, name: &str, args: &Args) -> Outco
         let Some(awaited) = awaited(&seen, node_id) else {
             return Ok(Look::Ended(()));
         };
-        // Another drain may have begun at the same time.
+        // Materializers can become too few after the first check, for example if somebody drains another one.
         let needs_heirs = seen.is_led() && unfinished(&seen).any(|it| it == node_id);
         match shortage(&seen, node_id).filter(|_| needs_heirs) {
             Some(shortage) => Err(cannot_end(&seen, node_id, shortage)),
@@ -106,9 +111,6 @@ async fn wait(group: &Group<'_>, node_id: u64, name: &str, args: &Args) -> Outco
 
 /// Refuses to wait for a drain that cannot end. With `--no-wait` it only warns, because the caller may add a materializer next.
 fn check_heirs(call: &Call, seen: &Seen, node_id: u64, args: &Args) -> Outcome {
-    if awaited(seen, node_id).is_none() {
-        return Ok(());
-    }
     let heirs = heirs(seen, node_id);
     match shortage(seen, node_id) {
         Some(shortage) if !args.no_wait => return Err(cannot_end(seen, node_id, shortage)),
@@ -122,6 +124,10 @@ fn check_heirs(call: &Call, seen: &Seen, node_id: u64, args: &Args) -> Outcome {
         }
         None => {}
     }
+    Ok(())
+}
+
+fn warn_of_effects(call: &Call, seen: &Seen, node_id: u64) {
     if let Some(rack) = last_rack(seen, node_id) {
         let place = match rack {
             "" => "no other running materializer has a rack".to_owned(),
@@ -136,11 +142,10 @@ fn check_heirs(call: &Call, seen: &Seen, node_id: u64, args: &Args) -> Outcome {
         ));
     }
     // A real drain names them while it waits.
-    for trouble in troubles(seen, node_id).filter(|_| call.options.dry_run) {
+    for trouble in troubles(seen, |it| call.options.dry_run && may_need(node_id, it)) {
         call.messages
             .note(&format!("the drain may have to wait: {trouble}"));
     }
-    Ok(())
 }
 
 fn cannot_end(seen: &Seen, node_id: u64, shortage: Shortage) -> Failure {
