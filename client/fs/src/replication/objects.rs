@@ -17,9 +17,20 @@ use crate::ops::objects::ObjectAddress;
 
 /// Returns the object of an entry without its lock, which stays in its cluster. `None`: an older build has answered.
 pub(super) fn object_of(entry: &Entry) -> Option<ObjectInfo> {
+    Some(ObjectInfo {
+        lock: None,
+        ..stored_object(entry)?
+    })
+}
+
+/// Also returns true if its retention has passed, which only its cluster can judge.
+pub(super) fn has_lock(entry: &Entry) -> bool {
+    stored_object(entry).is_some_and(|it| it.lock.is_some())
+}
+
+fn stored_object(entry: &Entry) -> Option<ObjectInfo> {
     let xattr = entry.xattrs.iter().find(|it| it.name == INFO)?;
-    let info = ObjectInfo::decode(&xattr.value[..]).ok()?;
-    Some(ObjectInfo { lock: None, ..info })
+    ObjectInfo::decode(&xattr.value[..]).ok()
 }
 
 fn objects_of(one: &Node, other: &Node) -> Option<(ObjectInfo, ObjectInfo)> {

@@ -10,6 +10,7 @@ use super::end::place_of;
 use super::hidden::looks_hidden;
 use super::names::{Arrival, Decision, Placing};
 use super::nodes::Node;
+use super::objects::has_lock;
 use super::rights::stay_apart;
 use super::write::{Action, Write};
 use crate::address::{Address, MAIN_TREE};
@@ -248,7 +249,12 @@ impl Decision<'_> {
         for entry in entries {
             let is_staying = self.will_move(side, entry.inode).await?;
             if !is_staying && self.is_moved_later(side.other(), entry.inode).await? {
-                let (from, node) = (place_of(&entry), self.node_of(side, entry).await?);
+                let from = place_of(&entry);
+                // A locked version cannot leave its key, not even for a while (FOLD-Q8). A listing shows no locks.
+                if end.entry_at(&from).await?.as_ref().is_some_and(has_lock) {
+                    continue;
+                }
+                let node = self.node_of(side, entry).await?;
                 return Box::pin(self.move_aside(&node, from, top)).await.map(Some);
             }
         }

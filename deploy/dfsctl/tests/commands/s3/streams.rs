@@ -253,6 +253,32 @@ fn versions_and_markers_arrive_above_a_locked_version() {
     }
 }
 
+/// The deletion of the marker removes `.s3` in the source, while the locked version enters that of the target.
+#[test]
+fn a_put_above_a_locked_version_meets_the_deletion_of_a_marker() {
+    for key in ["/my-bucket/held", "/my-bucket/p/q/held"] {
+        let pair = Pair::with_stream("/my-bucket");
+        pair.lock_new_objects_of_target();
+        let (source, target) = (&pair.at_source, &pair.at_target);
+        source.ok("PUT /my-bucket?versioning=", VERSIONING);
+        target.ok(&format!("PUT {key}"), "kept");
+        pair.send();
+        let marker = source.ok(&format!("DELETE {key}"), "");
+        pair.send();
+        let marker = marker.header("x-amz-version-id");
+        source.ok(&format!("DELETE {key}?versionId={marker}"), "");
+        target.ok(&format!("PUT {key}"), "new");
+        pair.send();
+        let [here, there] = [source, target].map(|client| {
+            assert_eq!(client.ok(&format!("GET {key}"), "").text(), "new");
+            let listed = client.ok("GET /my-bucket?versions=", "");
+            [listed.all("Key"), listed.all("VersionId")]
+        });
+        assert_eq!(here, there);
+        assert_eq!(here[0].len(), 3, "in/k and two versions: {here:?}");
+    }
+}
+
 #[test]
 fn a_stream_goes_on_when_a_refused_name_is_taken_back() {
     let pair = Pair::with_stream("/my-bucket");
