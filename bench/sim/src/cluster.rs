@@ -143,6 +143,7 @@ fn config(name: &str, cluster: &Cluster) -> NodeConfig {
             digest_every: compares.then_some(DIGEST_EVERY),
             set_aside_from: set_aside_from(cluster.network.world()),
             slowest_fsync_ms: None,
+            derived: Vec::new(),
         },
         snapshots: SnapshotConfig {
             every_records: Some(cluster.snapshot_every),

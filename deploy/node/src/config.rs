@@ -169,6 +169,9 @@ pub struct ClusterConfig {
     /// simulation sets it to a low value, so that this happens at all.
     #[serde(skip)]
     pub set_aside_from: Option<usize>,
+    /// The settings whose values a command has chosen, so that no warning tells the user to remove them. It is not in the file.
+    #[serde(skip)]
+    pub derived: Vec<dfs_wire::v1::Setting>,
 }
 
 impl NodeConfig {

@@ -3,6 +3,7 @@ mod change;
 mod cluster_jobs;
 
 use crate::following::{Late, Look, Pace, follow};
+use crate::status::materializer_drains;
 use clap::Subcommand;
 use cluster_jobs::{ClusterJobs, columns};
 use dfs_cli::call::Call;
@@ -117,7 +118,14 @@ async fn list(call: &Call) -> Outcome {
     for job in &jobs.list {
         list.push(jobs.lsn(), jobs.item(job))?;
     }
-    list.end(jobs.lsn(), false)
+    list.end(jobs.lsn(), false)?;
+    // The drain of a materializer is no job, because it cannot be paused.
+    for id in materializer_drains::unfinished(&jobs.cluster) {
+        call.messages.note(&format!(
+            "materializer/{id} is draining; to follow that: dfsctl node drain materializer/{id}"
+        ));
+    }
+    Ok(())
 }
 
 /// The primary counts its own work once a second. After this time it has seen what an earlier command has caused.

@@ -12,6 +12,7 @@ use dfs_env::hex;
 use dfs_node::config::{ClusterConfig, EncryptionConfig, NodeConfig, RoleName};
 use dfs_node::directory::Directory;
 use dfs_node::process::Node;
+use dfs_wire::v1::Setting;
 use serde_json::json;
 use std::cmp::Ordering;
 use std::fs::File;
@@ -333,6 +334,10 @@ async fn start_here(
     config.encryption = EncryptionConfig::of_command(place.key_file.clone());
     config.retention.seconds = retention_seconds;
     config.cluster.shard_replicas = Some(materializers);
+    config.cluster.derived = vec![Setting::ShardReplicas, Setting::Replication];
+    if place.retention.is_none() {
+        config.cluster.derived.push(Setting::RetentionSeconds);
+    }
     let node = match system::start(call, config.clone(), signals).await? {
         Ok(node) => node,
         Err(end) => return Ok(Err(end)),

@@ -560,3 +560,34 @@ fn a_schedule_with_omitted_options_ends_no_protection_silently() {
         assert!(said.contains(told), "{said}");
     }
 }
+
+#[test]
+fn a_restored_system_reports_its_archive_once_and_warns_of_no_setting() {
+    let system = System::new();
+    system.start("--materializers 2 --retention 3600");
+    archived(
+        &system,
+        lsn(&system.steps("backup schedule ./archive; mkdir /x")),
+    );
+    system.steps("dev down");
+    std::fs::remove_dir_all(system.path("dev")).expect("removed");
+    system.steps("backup restore ./archive --to-dir ./dev");
+    // The second start uses the numbers that the first one has noted.
+    for _ in 0..2 {
+        system.start("");
+        archive(&system, |it| it["trouble"].is_string());
+        let status = system.json_with_any_code("status");
+        let all = status["problems"].as_array().expect("a list").iter();
+        let named = Vec::from_iter(
+            all.map(Value::to_string)
+                .filter(|it| it.contains("archive/main")),
+        );
+        assert!(
+            named.len() == 1 && named[0].contains("its schedule fails"),
+            "{named:?}"
+        );
+        system.steps("dev down");
+        let log = std::fs::read_to_string(system.path("dev/dev.log")).expect("read");
+        assert!(!log.contains("is ignored"), "{log}");
+    }
+}

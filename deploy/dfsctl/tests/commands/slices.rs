@@ -259,6 +259,8 @@ fn a_drained_primary_passes_everything_on_while_files_are_used() {
     assert!(refused.contains("3 copies, and only 2 other"), "{refused}");
     let waiting = host.system.json(&format!("node drain {primary} --no-wait"));
     assert_eq!(waiting["drained"], false, "{waiting}");
+    let noted = host.system.run(["job", "list"]).stderr;
+    assert!(noted.contains(&format!("{primary} is draining")), "{noted}");
     assert_eq!(
         host.system.json(&format!("node get {primary}"))["state"],
         "draining"

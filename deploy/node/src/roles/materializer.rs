@@ -362,7 +362,9 @@ fn written(config: &NodeConfig) -> Vec<v1::Setting> {
         (v1::Setting::RetentionSeconds, retention.seconds.is_some()),
         (v1::Setting::RetentionMib, retention.mib.is_some()),
     ];
-    let said = all.into_iter().filter(|(_, is_said)| *is_said);
+    let said = all
+        .into_iter()
+        .filter(|(it, is_said)| *is_said && !cluster.derived.contains(it));
     said.map(|(setting, _)| setting).collect()
 }
 

@@ -1,17 +1,27 @@
 //! Finds scheduled backups that fail, are behind, are damaged, or have not been verified.
 use super::Problem;
-use crate::status::Seen;
+use super::pins::is_dropped_schedule;
 use crate::status::backups::{reports, span};
+use crate::status::{Seen, history};
 use dfs_cli::quote;
 use dfs_wire::v1;
 
 pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
+    let pins = history::range_pins(&seen.status)
+        .iter()
+        .filter_map(|it| it.pin.as_ref());
+    let dropped = Vec::from_iter(pins.filter(|it| is_dropped_schedule(it)));
+    let of_archive = |report: &v1::ArchiveReport| {
+        // A dropped pin is a problem already, which names the failure.
+        let has_pin = !dropped.iter().any(|it| it.name == report.name);
+        let late = of_schedule(report).filter(|_| has_pin);
+        late.into_iter().chain(of_contents(report))
+    };
     reports(&seen.status).iter().flat_map(of_archive).collect()
 }
 
-fn of_archive(report: &v1::ArchiveReport) -> Vec<Problem> {
+fn of_schedule(report: &v1::ArchiveReport) -> Option<Problem> {
     let (name, age) = (format!("archive/{}", report.name), span(report.age_us()));
-    let (target, mut found) = (quote::for_shell(report.target.as_bytes()), Vec::new());
     if !report.trouble.is_empty() {
         let what = format!(
             "{name} is {age} old, and fails: {}",
@@ -21,13 +31,18 @@ fn of_archive(report: &v1::ArchiveReport) -> Vec<Problem> {
             "fix the cause, and the primary continues by itself; to end the schedule: dfsctl backup schedule --off --name {}",
             report.name
         );
-        found.push(Problem::of(what).act(act));
-    } else if report.is_behind() {
-        let what = format!("{name} is still copying, and lacks the changes of the last {age}");
-        found.push(Problem::of(what).act(
-            "if the age keeps growing, give the primary a faster way to the target".to_owned(),
-        ));
+        return Some(Problem::of(what).act(act));
     }
+    report.is_behind().then(|| {
+        let what = format!("{name} is still copying, and lacks the changes of the last {age}");
+        let act = "if the age keeps growing, give the primary a faster way to the target";
+        Problem::of(what).act(act)
+    })
+}
+
+fn of_contents(report: &v1::ArchiveReport) -> Vec<Problem> {
+    let name = format!("archive/{}", report.name);
+    let (target, mut found) = (quote::for_shell(report.target.as_bytes()), Vec::new());
     if report.lost_extents > 0 {
         let what =
             format!("{name} lacks bytes that the cluster had lost before they were archived");
@@ -68,8 +83,9 @@ mod tests {
                 ..v1::ArchiveReport::default()
             };
             change(&mut report);
-            of_archive(&report)
+            of_schedule(&report)
                 .into_iter()
+                .chain(of_contents(&report))
                 .map(|it| it.what)
                 .collect::<String>()
         };

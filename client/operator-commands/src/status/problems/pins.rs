@@ -92,12 +92,19 @@ fn problem(report: &v1::PinReport, archives: &[v1::ArchiveReport]) -> Option<Pro
             pins::loss(pin)?
         );
         // An archiver makes its pin active again, unless it reports that it cannot write to the archive.
-        let fails = |it: &v1::ArchiveReport| it.name == pin.name && !it.trouble.is_empty();
-        if is_dropped_schedule(pin) && !archives.iter().any(fails) {
-            let what = format!("{what}; the primary tries to continue its schedule");
-            return Some(Problem::of(what));
-        }
-        return Some(Problem::of(what).act(begin_again(pin)));
+        let failing = archives
+            .iter()
+            .find(|it| it.name == pin.name && !it.trouble.is_empty());
+        return Some(match (is_dropped_schedule(pin), failing) {
+            (true, None) => Problem::of(format!(
+                "{what}; the primary tries to continue its schedule"
+            )),
+            (true, Some(archive)) => {
+                let trouble = quote::one_line(&archive.trouble);
+                Problem::of(format!("{what}; its schedule fails: {trouble}")).act(begin_again(pin))
+            }
+            (false, _) => Problem::of(what).act(begin_again(pin)),
+        });
     }
     if report.is_near_budget() {
         let then = match pin.policy() {
@@ -128,7 +135,7 @@ fn unfollowed(pin: &v1::NamedPin) -> Problem {
 }
 
 /// Only the pin of a scheduled backup has a target.
-fn is_dropped_schedule(pin: &v1::NamedPin) -> bool {
+pub(super) fn is_dropped_schedule(pin: &v1::NamedPin) -> bool {
     pin.state() == PinState::Dropped && !pin.target.is_empty()
 }
 
