@@ -23,7 +23,7 @@ pub(super) fn object_of(entry: &Entry) -> Option<ObjectInfo> {
     })
 }
 
-/// Also returns true if its retention has passed, which only its cluster can judge.
+/// Returns whether an entry has a lock, even one whose retention has passed. Only its cluster can judge that.
 pub(super) fn has_lock(entry: &Entry) -> bool {
     stored_object(entry).is_some_and(|it| it.lock.is_some())
 }

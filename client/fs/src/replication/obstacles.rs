@@ -250,9 +250,10 @@ impl Decision<'_> {
             let is_staying = self.will_move(side, entry.inode).await?;
             if !is_staying && self.is_moved_later(side.other(), entry.inode).await? {
                 let from = place_of(&entry);
-                // A locked version cannot leave its key, not even for a while (FOLD-Q8). A listing shows no locks.
+                // A locked version cannot leave its key, not even for a while (FOLD-Q8), so its directory stays.
+                // A listing shows no locks.
                 if end.entry_at(&from).await?.as_ref().is_some_and(has_lock) {
-                    continue;
+                    return Ok(None);
                 }
                 let node = self.node_of(side, entry).await?;
                 return Box::pin(self.move_aside(&node, from, top)).await.map(Some);

@@ -122,7 +122,7 @@ async fn list(call: &Call) -> Outcome {
     // The drain of a materializer is no job, because it cannot be paused.
     for id in materializer_drains::unfinished(&jobs.cluster) {
         call.messages.note(&format!(
-            "materializer/{id} is draining; to follow that: dfsctl node drain materializer/{id}"
+            "materializer/{id} is draining; dfsctl status shows what it waits for"
         ));
     }
     Ok(())

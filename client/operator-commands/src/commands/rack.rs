@@ -27,6 +27,8 @@ const SCRIPT_HOSTS: usize = 100;
 #[derive(Subcommand, Debug)]
 pub enum Args {
     /// List the racks with their log units and materializers, and show how many groups of files still move to other racks
+    ///
+    /// Materializers in a rack without log units are named in a note, and not in the list.
     #[command(after_help = "Examples:\n  dfsctl rack list\n  dfsctl rack list -o json")]
     List,
     /// Set the racks of processes, while the cluster runs

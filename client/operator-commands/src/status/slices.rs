@@ -276,6 +276,12 @@ impl<'a> Slices<'a> {
         has_any(&own.assigned) || own.held.map_or_else(|| !self.are_settled(), has_any)
     }
 
+    /// Returns whether a node is to store slices, or still moves some.
+    pub(crate) fn involves(&self, node_id: u64) -> bool {
+        let share = self.share_of(node_id);
+        share.is_some_and(|it| it.state == State::Moving || !it.assigned.is_empty())
+    }
+
     /// Returns whether a node runs, and has a slice that no other running materializer has.
     pub(crate) fn runs_alone(&self, node_id: u64) -> bool {
         self.share_of(node_id).is_some_and(Share::runs) && self.shared_with(node_id, 0) > 0

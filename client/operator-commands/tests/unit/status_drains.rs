@@ -80,6 +80,9 @@ fn slices_that_a_draining_materializer_still_has_are_counted() {
 fn a_wait_names_a_full_disk() {
     let mut seen = with_drained_fourth();
     seen.status.materializers[2].1.as_mut().unwrap().full = true;
-    let line = with_troubles("moving".into(), &seen, |_| true);
+    // No move waits for the drained one.
+    kill(&mut seen, 3);
+    let slices = Slices::all(&seen).next().unwrap();
+    let line = with_troubles("moving".into(), &seen, |it| slices.involves(it.node_id));
     assert_eq!(line, "moving; materializer/2 has a full disk");
 }

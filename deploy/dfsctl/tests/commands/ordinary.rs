@@ -400,6 +400,7 @@ fn an_owner_restores_a_directory_without_history() {
 #[test]
 fn a_dry_run_warns_of_a_role_that_the_change_needs() {
     let alice = Alice::new();
+    let add = format!("node add {}", alice.system.steps("dev up -o name").trim());
     for (role, lacking) in [
         ("observe", &["operate", "administer"][..]),
         ("operate", &["administer"]),
@@ -418,8 +419,11 @@ fn a_dry_run_warns_of_a_role_that_the_change_needs() {
             ("cert issue alice", "administer"),
             ("node remove unit/1 --lost", "administer"),
             ("node restore unit/1", "administer"),
+            (&add, "administer"),
         ] {
-            let said = alice.run(&format!("{command} --dry-run")).stderr;
+            let ended = alice.run(&format!("{command} --dry-run"));
+            let said = ended.stderr;
+            assert_ne!(ended.code, 5, "{role}, {command}: {said}");
             let warns = said.contains(&format!("this command needs the role `{needed}`"));
             assert_eq!(
                 warns,

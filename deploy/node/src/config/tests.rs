@@ -91,8 +91,8 @@ fn fields(config: &NodeConfig) -> BTreeSet<&'static str> {
         digest_every,
         slowest_fsync_ms,
         awaits_restore,
-        set_aside_from: _,
-        derived: _, // only for simulations
+        set_aside_from: _, // only for simulations
+        derived: _,        // set by dev up
     } = cluster;
     let SnapshotConfig {
         every_records,

@@ -273,7 +273,12 @@ async fn check_loss(group: &Group<'_>, name: &Named, args: &Args) -> Outcome<v1:
             return Err(refusal.naming(what).into());
         }
     };
-    if let Some(awaited) = awaited(&seen, id).filter(|_| seen.members().is_draining(id)) {
+    if seen
+        .members()
+        .get(id)
+        .is_some_and(|it| it.draining && !it.gone)
+        && let Some(awaited) = awaited(&seen, id)
+    {
         call.messages.note(&format!(
             "the drain of {name} is not finished: it waits for {awaited}"
         ));

@@ -177,7 +177,9 @@ async fn wait(call: &Call, args: &Args, lsn: u64) -> Outcome<Seen> {
             }
             Some(it) if !it.are_settled() || may_spread(it.in_one_rack()) => {
                 let state = format!("{} {}", it.of.title(), it.line());
-                Some(with_troubles(state, &seen, |_| true))
+                Some(with_troubles(state, &seen, |member| {
+                    it.involves(member.node_id)
+                }))
             }
             Some(it) if is_asked(it.map.copies) => None,
             // A materializer that catches up may not have reached the first map.

@@ -13,8 +13,9 @@ pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
     let dropped = Vec::from_iter(pins.filter(|it| is_dropped_schedule(it)));
     let of_archive = |report: &v1::ArchiveReport| {
         // A dropped pin is a problem already, which names the failure.
-        let has_pin = !dropped.iter().any(|it| it.name == report.name);
-        let late = of_schedule(report).filter(|_| has_pin);
+        let is_named =
+            !report.trouble.is_empty() && dropped.iter().any(|it| it.name == report.name);
+        let late = of_schedule(report).filter(|_| !is_named);
         late.into_iter().chain(of_contents(report))
     };
     reports(&seen.status).iter().flat_map(of_archive).collect()

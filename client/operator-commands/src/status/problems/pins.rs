@@ -100,8 +100,12 @@ fn problem(report: &v1::PinReport, archives: &[v1::ArchiveReport]) -> Option<Pro
                 "{what}; the primary tries to continue its schedule"
             )),
             (true, Some(archive)) => {
-                let trouble = quote::one_line(&archive.trouble);
-                Problem::of(format!("{what}; its schedule fails: {trouble}")).act(begin_again(pin))
+                let (age, trouble) = (
+                    backups::span(archive.age_us()),
+                    quote::one_line(&archive.trouble),
+                );
+                let what = format!("{what}; it is {age} old, and its schedule fails: {trouble}");
+                Problem::of(what).act(begin_again(pin))
             }
             (false, _) => Problem::of(what).act(begin_again(pin)),
         });
