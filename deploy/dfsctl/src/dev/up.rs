@@ -195,6 +195,20 @@ struct Numbers {
 }
 
 impl Place {
+    /// Returns the configuration of the first node.
+    fn config(&self, directory: &DevDirectory, numbers: Numbers, port: u16) -> NodeConfig {
+        let mut config = embedded(directory, numbers.units, port);
+        config.voters = numbers.sequencers;
+        config.encryption = EncryptionConfig::of_command(self.key_file.clone());
+        config.retention.seconds = numbers.retention_seconds;
+        config.cluster.shard_replicas = Some(numbers.materializers);
+        config.cluster.derived = vec![Setting::ShardReplicas, Setting::Replication];
+        if self.retention.is_none() {
+            config.cluster.derived.push(Setting::RetentionSeconds);
+        }
+        config
+    }
+
     /// Returns the numbers. An existing system keeps the ones with which it was created.
     fn numbers(&self, directory: &DevDirectory) -> Outcome<Numbers> {
         let made = directory.state()?;
@@ -314,12 +328,8 @@ async fn start_here(
     name: &Name,
     signals: &mut Signals,
 ) -> Outcome<Result<(Nodes, Running), End>> {
-    let Numbers {
-        units,
-        sequencers,
-        materializers,
-        retention_seconds,
-    } = place.numbers(directory)?;
+    let numbers = place.numbers(directory)?;
+    let (units, materializers) = (numbers.units, numbers.materializers);
     let made = directory.state()?;
     let first_units = match &made {
         Some(made) => made.first_units.or(Some(made.units)),
@@ -329,15 +339,7 @@ async fn start_here(
         space::check_before_start(directory)?;
     }
     let port = place.port(call, directory)?;
-    let mut config = embedded(directory, units, port);
-    config.voters = sequencers;
-    config.encryption = EncryptionConfig::of_command(place.key_file.clone());
-    config.retention.seconds = retention_seconds;
-    config.cluster.shard_replicas = Some(materializers);
-    config.cluster.derived = vec![Setting::ShardReplicas, Setting::Replication];
-    if place.retention.is_none() {
-        config.cluster.derived.push(Setting::RetentionSeconds);
-    }
+    let config = place.config(directory, numbers, port);
     let node = match system::start(call, config.clone(), signals).await? {
         Ok(node) => node,
         Err(end) => return Ok(Err(end)),
@@ -348,7 +350,7 @@ async fn start_here(
         address: node.address().to_string(),
         units,
         first_units: first_units.filter(|first| *first != units),
-        sequencers,
+        sequencers: numbers.sequencers,
         materializers,
         retention_seconds: match made {
             Some(made) => made.retention_seconds,
