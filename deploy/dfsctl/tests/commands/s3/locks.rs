@@ -182,12 +182,24 @@ fn a_merge_skips_locked_objects_and_stops_at_a_quota() {
 #[test]
 fn the_retries_of_a_stream_send_no_bytes_to_a_locked_object() {
     let ((target, s3), source) = (with_vault(), System::up());
-    s3.ok("PUT /vault/k", "kept");
+    let first = s3.ok("PUT /vault/k", "kept");
     let address = target.ok("dev up -o name".split(' '));
     source.ok(["profile", "add", "other", address.trim()]);
+    source.write("local", "short");
+    source.steps("put local /k; repl create stream demo / other:/vault --paused");
+    source.steps("repl run demo --until-idle");
+    // The first copy has made the locked object an earlier version.
+    let earlier = format!("/vault/k?versionId={}", first.header("x-amz-version-id"));
+    assert_eq!(s3.ok(&format!("GET {earlier}"), "").text(), "kept");
+    assert_eq!(
+        s3.ask(&format!("DELETE {earlier}")).error(),
+        "403 AccessDenied"
+    );
+    assert_eq!(s3.ok("GET /vault/k", "").text(), "short");
+
+    s3.ok("PUT /vault/k?legal-hold=", &hold("ON"));
     source.write("local", "0123456789".repeat(10_000));
     source.ok(["put", "local", "/k"]);
-    source.ok("repl create stream demo / other:/vault --paused".split(' '));
     let extents = [(); 2].map(|()| {
         source.refused(5, "repl run demo --until-idle -q".split(' '));
         let status = target.json_with_any_code("status");
