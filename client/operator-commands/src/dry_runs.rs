@@ -1,4 +1,5 @@
 //! Warns a user whose role allows a dry run, but not the change. Requests to sequencers have no dry run that could say so.
+use crate::roles::user_without;
 use crate::status::gather::PATIENCE;
 use dfs_cli::call::Call;
 use dfs_cli::quote;
@@ -10,19 +11,11 @@ pub(crate) async fn warn_without(call: &Call, role: UserRole) {
         return;
     }
     let asked = async {
-        call.connections
-            .connector()
-            .await
-            .ok()?
-            .identified()
-            .await
-            .ok()
+        let connector = call.connections.connector().await.ok()?;
+        user_without(&connector, role).await
     };
-    if let Ok(Some(user)) = call.env.timeout(PATIENCE, Box::pin(asked)).await
-        && !user.name.is_empty()
-        && !user.role().includes(role)
-    {
-        let (name, role) = (quote::one_line(&user.name), role.word());
+    if let Ok(Some(name)) = call.env.timeout(PATIENCE, Box::pin(asked)).await {
+        let (name, role) = (quote::one_line(&name), role.word());
         call.messages.warning(&format!(
             "warning: without --dry-run, this command needs the role `{role}`, which {name} does not have"
         ));

@@ -17,6 +17,7 @@ mod following;
 mod proof_check;
 mod rates;
 mod record;
+mod roles;
 mod screen;
 mod status;
 mod tellers;

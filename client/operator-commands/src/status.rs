@@ -26,6 +26,7 @@ pub(crate) mod spares;
 pub(crate) mod streams;
 mod stripes;
 
+use crate::roles::user_without;
 use dfs_cli::calendar;
 use dfs_cli::cause::Stop;
 use dfs_cli::figures;
@@ -51,10 +52,8 @@ pub fn diagnose<'a>(
 ) -> LocalBoxFuture<'a, Option<Stop>> {
     Box::pin(async move {
         // Each member would refuse such a user, and note in the audit a request that the user has never made.
-        if let Ok(Ok(user)) = env.timeout(gather::PATIENCE, connector.identified()).await
-            && !user.name.is_empty()
-            && !user.role().includes(v1::UserRole::Observe)
-        {
+        let asked = user_without(connector, v1::UserRole::Observe);
+        if let Ok(Some(_)) = env.timeout(gather::PATIENCE, asked).await {
             return None;
         }
         let seen = gather::gather(env, connector).await.ok()?;

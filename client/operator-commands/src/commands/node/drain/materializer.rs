@@ -142,9 +142,11 @@ fn warn_of_effects(call: &Call, seen: &Seen, node_id: u64) {
         ));
     }
     // A real drain names them while it waits.
-    for trouble in troubles(seen, |it| call.options.dry_run && may_need(node_id, it)) {
-        call.messages
-            .note(&format!("the drain may have to wait: {trouble}"));
+    if call.options.dry_run {
+        for trouble in troubles(seen, |it| may_need(node_id, it)) {
+            call.messages
+                .note(&format!("the drain may have to wait: {trouble}"));
+        }
     }
 }
 
