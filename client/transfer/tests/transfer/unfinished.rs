@@ -57,8 +57,8 @@ async fn a_large_put_goes_on_where_it_was_cut_off() {
     assert_equal(&from, &to);
 }
 
-/// Runs a put until the cluster has served its first change, and lost the second. The put then waits for an answer, so
-/// it cannot run further, however the threads are scheduled.
+/// Runs a put until the cluster has served its first change, and lost the second. The put cannot run further until it
+/// repeats that change, which it does only after the time-out of an attempt.
 async fn until_second_change(cluster: &Cluster, put: Pin<&mut impl Future<Output: Debug>>) {
     cluster.fates(&[Fate::Serve, Fate::Drop]);
     let is_lost = async {
