@@ -7,6 +7,7 @@ mod messages;
 mod mirrors;
 mod policies;
 mod races;
+mod signatures;
 mod streams;
 mod uploads;
 pub(crate) mod wire;

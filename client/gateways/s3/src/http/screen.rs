@@ -18,6 +18,7 @@ const HEADER_BYTES_MAX: usize = 16 << 10;
 pub(super) const HEADERS_MAX: usize = 256;
 const AT: &str = "x-dfs-at";
 const AT_LEAST: &str = "x-dfs-at-least";
+const SIGNED_HEADERS: &str = "SignedHeaders=";
 /// An error with this header tells the client to sign again for that region.
 pub(super) const RIGHT_REGION: &str = "x-amz-bucket-region";
 /// The parameters that a signature in a URL consists of, after `x-amz-`.
@@ -99,6 +100,7 @@ pub(crate) fn request(head: &mut Parts) -> S3Result<Reading> {
     let query = parse(head.uri.query().unwrap_or_default());
     check_signature(&head.headers, &query)?;
     check_region(&head.headers)?;
+    sort_signed_headers(&mut head.headers);
     let is_link = parameter(&query, "X-Amz-Signature").is_some();
     if is_form(head) && (is_link || head.headers.contains_key("authorization")) {
         return Err(invalid("The signature of a form must be in its fields."));
@@ -155,7 +157,7 @@ fn check_signature(headers: &HeaderMap, query: &Query) -> S3Result {
         (Some(_), Some(_)) => return Err(invalid("A request can have only one signature.")),
         (Some(header), None) => {
             // With a second list, `s3s` could verify another one than this function has read.
-            let mut lists = header.split("SignedHeaders=").skip(1);
+            let mut lists = header.split(SIGNED_HEADERS).skip(1);
             let rest = lists.next().filter(|_| lists.next().is_none());
             rest.filter(|_| header.starts_with("AWS4-HMAC-SHA256 "))
                 .and_then(|rest| rest.split(',').next())
@@ -193,6 +195,27 @@ fn check_signature(headers: &HeaderMap, query: &Query) -> S3Result {
         }
     }
     Ok(())
+}
+
+/// A signature covers its headers in the order of their names, but a client may list them in another one. `s3s` takes
+/// the order of the list. A link cannot be changed like this, because its list is a part of the signed URL.
+fn sort_signed_headers(headers: &mut HeaderMap) {
+    let sorted = |header: &HeaderValue| {
+        let (before, rest) = header.to_str().ok()?.split_once(SIGNED_HEADERS)?;
+        let (list, after) = rest.split_once(',')?;
+        if list.split(';').is_sorted() {
+            return None;
+        }
+        let mut names = Vec::from_iter(list.split(';'));
+        names.sort_unstable();
+        let names = names.join(";");
+        HeaderValue::try_from(format!("{before}{SIGNED_HEADERS}{names},{after}")).ok()
+    };
+    if let Some(header) = headers.get_mut("authorization")
+        && let Some(sorted) = sorted(header)
+    {
+        *header = sorted;
+    }
 }
 
 /// `s3s` refuses a region such as "US", which is the default of s3cmd. That client tries again if the error names a region.

@@ -187,9 +187,41 @@ impl Client {
         more: &[(&str, &str)],
         body: impl AsRef<[u8]>,
     ) -> TcpStream {
+        let signed = self.signed(line, more, body.as_ref());
+        self.begin_signed(line, &signed, body.as_ref())
+    }
+
+    /// Sends a request with headers from [`Client::signed`], which a test may have changed.
+    pub(crate) fn send_signed(
+        &self,
+        line: &str,
+        signed: &[(String, String)],
+        body: &[u8],
+    ) -> Answer {
+        receive(self.begin_signed(line, signed, body))
+    }
+
+    fn begin_signed(&self, line: &str, signed: &[(String, String)], body: &[u8]) -> TcpStream {
+        let (method, target) = line.split_once(' ').expect("a method");
+        let headers = Vec::from_iter(signed.iter().map(|it| (it.0.as_str(), it.1.as_str())));
+        begin(
+            method,
+            &format!("{}{target}", self.endpoint),
+            &headers,
+            body,
+        )
+    }
+
+    /// Returns the headers of a signed request, without `host`. The last one is `authorization`.
+    pub(crate) fn signed(
+        &self,
+        line: &str,
+        more: &[(&str, &str)],
+        body: &[u8],
+    ) -> Vec<(String, String)> {
         let (method, target) = line.split_once(' ').expect("a method");
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
-        let ((now, credential), hash) = (self.credential(), sha256(body.as_ref()));
+        let ((now, credential), hash) = (self.credential(), sha256(body));
         let hash = more
             .iter()
             .find(|it| it.0 == "x-amz-content-sha256")
@@ -217,12 +249,7 @@ impl Client {
         );
         headers.retain(|it| it.0 != "host");
         headers.push(("authorization", &authorization));
-        begin(
-            method,
-            &format!("{}{target}", self.endpoint),
-            &headers,
-            body.as_ref(),
-        )
+        Vec::from_iter(headers.iter().map(|it| (it.0.to_owned(), it.1.to_owned())))
     }
 
     /// Returns a signed URL. `more` has encoded parameters in lower case, and in order.
