@@ -1,6 +1,5 @@
 //! Converts between the forms of S3 and those that are stored: ids, times, ETags, conditions, metadata and tags.
 use crate::errors::{error, invalid};
-use crate::http::controls;
 use bytes::Bytes;
 use dfs_wire::objects::{NULL_ID, id_text};
 use dfs_wire::quotas::RETAINED_UNTIL_US_MAX;
@@ -245,11 +244,6 @@ pub(crate) fn tags_of(stored: &Bytes) -> Vec<dto::Tag> {
         value: Some(tag.value),
     };
     tags.into_iter().map(tag).collect()
-}
-
-/// Reads stored XML for an answer.
-pub(crate) fn shown_xml<T: for<'x> xml::Deserialize<'x>>(stored: &[u8]) -> Option<T> {
-    from_xml(controls::hide(&String::from_utf8_lossy(stored)).as_bytes())
 }
 
 pub(crate) fn from_xml<'x, T: xml::Deserialize<'x>>(text: &'x [u8]) -> Option<T> {

@@ -1,6 +1,6 @@
 //! Keeps the state of one HTTP request, and has the calls to the cluster that several operations need.
 use crate::authorize::{Peer, Requester, Signer};
-use crate::errors::{error, no_such_bucket, no_such_key, refused, unmet_condition};
+use crate::errors::{Answer, error, no_such_bucket, no_such_key, refused, unmet_condition};
 use crate::gateway::Gateway;
 use crate::http::kept::Share;
 use crate::users::Client;
@@ -14,7 +14,8 @@ use dfs_wire::{Code, Refusal, v1};
 use hyper::header::HeaderValue;
 use hyper::{HeaderMap, StatusCode};
 use prost::Message;
-use s3s::{S3Error, S3ErrorCode, S3Result, dto};
+use s3s::xml::{Serialize, Serializer};
+use s3s::{S3Error, S3ErrorCode, S3Response, S3Result, dto};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -61,6 +62,8 @@ pub(crate) struct Visit {
     pub(crate) file_name: OnceLock<String>,
     /// The field `tagging` of a form.
     pub(crate) form_tags: OnceLock<String>,
+    /// The body of the answer, from [`Visit::write_xml`].
+    pub(crate) answer: OnceLock<Bytes>,
     /// Says for each version in a listing whether it is a delete marker.
     pub(crate) are_markers: OnceLock<Vec<bool>>,
     /// The newest LSN that the request has read or written.
@@ -118,6 +121,7 @@ impl Visit {
             kept_body: parking_lot::Mutex::default(),
             file_name: OnceLock::new(),
             form_tags: OnceLock::new(),
+            answer: OnceLock::new(),
             are_markers: OnceLock::new(),
             lsn: AtomicU64::new(0),
         }
@@ -136,6 +140,25 @@ impl Visit {
         let is_wrong = is_between && status == StatusCode::FORBIDDEN;
         let noted = self.refusal.lock().take();
         noted.or_else(|| is_wrong.then(|| S3ErrorCode::SignatureDoesNotMatch.into()))
+    }
+
+    /// Writes the body of an answer that has a key or another text of a user. It replaces the body that `s3s` writes.
+    ///
+    /// `s3s` answers with an internal error if its XML has a control character, so it must not get these texts. One such
+    /// key would make a whole listing fail, also for clients that can read it.
+    pub(crate) fn write_xml(&self, output: &impl Serialize) -> S3Result {
+        let mut xml = Vec::new();
+        let mut writer = Serializer::new(&mut xml);
+        let written = writer.decl().and_then(|()| output.serialize(&mut writer));
+        written.map_err(S3Error::internal_error)?;
+        let _ = self.answer.set(xml.into());
+        Ok(())
+    }
+
+    /// Does the same, and gives `s3s` an empty output. Fields that would become headers are lost.
+    pub(crate) fn xml_answer<T: Serialize + Default>(&self, output: T) -> Answer<T> {
+        self.write_xml(&output)?;
+        Ok(S3Response::new(T::default()))
     }
 
     /// Returns a visit for the same requester, without a client.

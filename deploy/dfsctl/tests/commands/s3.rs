@@ -1,4 +1,5 @@
 //! Uses gateways for S3 over HTTP: that of `dfsctl dev up`, and those of `dfsctl gateway s3`.
+mod controls;
 mod downloads;
 mod forms;
 mod lifecycle;

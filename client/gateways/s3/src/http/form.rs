@@ -1,8 +1,8 @@
 //! Reads a form, and writes it again for `s3s`. So both see the same fields, and a policy binds those that the gateway uses.
 //!
 //! `s3s` would also refuse forms that browsers and apps send: with fields after the file, or with a boundary such as `*****`.
-use super::{controls, screen};
-use crate::errors::{error, invalid};
+use super::screen;
+use crate::errors::error;
 use crate::sessions::TOKEN;
 use bytes::{Bytes, BytesMut};
 use hyper::HeaderMap;
@@ -121,15 +121,6 @@ impl Head {
     pub(super) fn check(&self) -> S3Result {
         if self.value("signature").is_some() && self.value("x-amz-signature").is_none() {
             return Err(screen::old_signature());
-        }
-        // `s3s` would fail to write this answer, after the object is stored.
-        let key = self.value("key").unwrap_or_default();
-        if self.value("success_action_status") == Some("201")
-            && key.contains(controls::is_forbidden)
-        {
-            return Err(invalid(
-                "The answer with status 201 cannot show a key with a control character.",
-            ));
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! Handles one request: checks it, passes it to `s3s`, and completes the answer.
 use super::{body, cors, rewrite, screen};
 use crate::authorize::Peer;
-use crate::errors::error;
+use crate::errors::{error, invalid};
 use crate::gateway::{Gateway, XML_BYTES_MAX};
 use crate::visit::{Handler, Visit, set_header};
 use crate::{sessions, sts};
@@ -100,10 +100,16 @@ async fn serve(
         let message = format!("The XML has more than {XML_BYTES_MAX} bytes.");
         return Err(error(S3ErrorCode::MaxMessageLengthExceeded, message));
     }
-    let mut response = response.ok_or(S3ErrorCode::InternalError)?;
-    if response.status() == StatusCode::INTERNAL_SERVER_ERROR
-        && !visit.is_parsed.load(Ordering::Relaxed)
-    {
+    let is_parsed = visit.is_parsed.load(Ordering::Relaxed);
+    // `s3s` returns no answer if its own error repeats a control character of the request.
+    let mut response = response.ok_or_else(|| match (is_parsed, is_form) {
+        (true, _) => S3ErrorCode::InternalError.into(),
+        (false, true) => against_policy(),
+        (false, false) => {
+            invalid("A parameter of the URL is not valid: it has a control character.")
+        }
+    })?;
+    if response.status() == StatusCode::INTERNAL_SERVER_ERROR && !is_parsed {
         let message = "The body cannot be read, or does not match the header x-amz-content-sha256.";
         return Err(error(S3ErrorCode::InvalidRequest, message));
     }
@@ -111,17 +117,38 @@ async fn serve(
         // `s3s` has left out the body, which the log reads. It is not sent.
         *response.body_mut() = response_of(refusal).into_body();
     }
-    if is_form && rewrite::is_against_policy(&response) {
-        let message = "A field of the form does not meet a condition of its policy.";
-        return Err(error(S3ErrorCode::AccessDenied, message));
-    }
-    if let Some(are_markers) = visit.are_markers.get() {
-        rewrite::name_markers(&mut response, are_markers);
-    }
-    if let Some(name) = visit.file_name.get() {
-        rewrite::name_file(&mut response, name);
+    match is_form {
+        true => correct_for_form(visit, &mut response)?,
+        false => correct(visit, &mut response),
     }
     Ok(response)
+}
+
+fn correct(visit: &Visit, response: &mut Response<Body>) {
+    if let Some(xml) = visit.answer.get() {
+        rewrite::set_xml(response, xml.clone());
+    }
+    if let Some(are_markers) = visit.are_markers.get() {
+        rewrite::name_markers(response, are_markers);
+    }
+}
+
+fn correct_for_form(visit: &Visit, response: &mut Response<Body>) -> S3Result {
+    if rewrite::is_against_policy(response) {
+        return Err(against_policy());
+    }
+    if let Some(xml) = visit.answer.get() {
+        rewrite::set_form_xml(response, xml.clone());
+    }
+    if let Some(name) = visit.file_name.get() {
+        rewrite::name_file(response, name);
+    }
+    Ok(())
+}
+
+fn against_policy() -> S3Error {
+    let message = "A field of the form does not meet a condition of its policy.";
+    error(S3ErrorCode::AccessDenied, message)
 }
 
 /// `screen` has moved the signed parameters of a link into headers, and has refused the headers `x-amz-…` that it does not sign.
@@ -147,8 +174,10 @@ fn complete(visit: &Visit, request_id: &str, response: &mut Response<Body>) {
     if status == StatusCode::OK && response.headers().contains_key("content-range") {
         *response.status_mut() = StatusCode::PARTIAL_CONTENT;
     }
-    let operation = visit.operation.get().map_or("", String::as_str);
-    rewrite::body(response, operation, request_id);
+    if status.is_client_error() || status.is_server_error() {
+        let operation = visit.operation.get().map_or("", String::as_str);
+        rewrite::complete_error(response, operation, request_id);
+    }
     let headers = response.headers_mut();
     set_header(headers, "x-amz-request-id", request_id);
     let lsn = visit.lsn.load(Ordering::Relaxed);

@@ -1,7 +1,6 @@
 //! HTTP in front of `s3s`: connections, the checks before it, and the headers that every answer gets.
 mod body;
 pub(crate) mod chunks;
-pub(crate) mod controls;
 pub(crate) mod cors;
 pub(crate) mod form;
 mod front;

@@ -1,9 +1,9 @@
 //! Corrects the texts of answers that `s3s` has made. Check these replacements when `s3s` gets another version.
-use super::form::FILE_NAME;
-use super::{controls, screen};
+use super::screen;
 use crate::presign::REGION;
 use crate::sts;
 use crate::visit::set_header;
+use bytes::Bytes;
 use hyper::{Response, StatusCode};
 use s3s::{Body, S3ErrorCode};
 
@@ -29,16 +29,19 @@ const MESSAGES: [(&str, &str); 6] = [
     ("MissingRequestBodyError", "This request needs a body."),
 ];
 
-/// Corrects the body of any answer. `operation` is empty if the request was refused before that was known.
-pub(super) fn body(response: &mut Response<Body>, operation: &str, request_id: &str) {
-    let status = response.status();
-    if status.is_client_error() || status.is_server_error() {
-        complete_error(response, operation, request_id);
-    } else if may_hide_controls(operation) {
-        let xml = response.body().bytes().unwrap_or_default();
-        if let Some(restored) = controls::restore(&xml) {
-            *response.body_mut() = restored.into();
-        }
+/// Puts in the XML that an operation has written itself.
+pub(super) fn set_xml(response: &mut Response<Body>, xml: Bytes) {
+    if response.status().is_success() {
+        *response.body_mut() = xml.into();
+    }
+}
+
+/// Does the same for a form whose file is stored. `s3s` writes XML only for status 201, and it gives an internal error
+/// instead if the key has a control character.
+pub(super) fn set_form_xml(response: &mut Response<Body>, xml: Bytes) {
+    if let StatusCode::CREATED | StatusCode::INTERNAL_SERVER_ERROR = response.status() {
+        *response.status_mut() = StatusCode::CREATED;
+        *response.body_mut() = xml.into();
     }
 }
 
@@ -63,20 +66,8 @@ pub(super) fn name_markers(response: &mut Response<Body>, are_markers: &[bool]) 
     *response.body_mut() = named.into();
 }
 
-fn may_hide_controls(operation: &str) -> bool {
-    operation.starts_with("List")
-        || matches!(
-            operation,
-            "DeleteObjects"
-                | "CreateMultipartUpload"
-                | "CompleteMultipartUpload"
-                | "GetBucketCors"
-                | "GetBucketLifecycleConfiguration"
-                | "GetBucketNotificationConfiguration"
-        )
-}
-
-fn complete_error(response: &mut Response<Body>, operation: &str, request_id: &str) {
+/// Corrects the body of an error. `operation` is empty if the request was refused before that was known.
+pub(super) fn complete_error(response: &mut Response<Body>, operation: &str, request_id: &str) {
     let text = response.body().bytes().unwrap_or_default();
     let region = match response.headers().contains_key(screen::RIGHT_REGION) {
         true => format!("<Region>{REGION}</Region>"),
@@ -115,15 +106,9 @@ fn explained(xml: &str) -> String {
     )
 }
 
-/// `s3s` does not get the name of the file, so it answers a form with its key as it was sent, although
+/// `s3s` does not get the name of the file, so it redirects a form with its key as it was sent, although
 /// the object has that name for `${filename}`.
 pub(super) fn name_file(response: &mut Response<Body>, name: &str) {
-    if response.status() == StatusCode::CREATED {
-        let bytes = response.body().bytes().unwrap_or_default();
-        let name = name.replace('&', "&amp;").replace('<', "&lt;");
-        let text = String::from_utf8_lossy(&bytes).replace(FILE_NAME, &name);
-        *response.body_mut() = text.into();
-    }
     let location = response.headers().get("location");
     let location = location.and_then(|it| it.to_str().ok()?.rsplit_once("&key="));
     if let Some((before, key)) = location {
@@ -158,13 +143,11 @@ mod tests {
     }
 
     #[test]
-    fn the_answer_to_a_form_has_the_real_key() {
-        let mut response = Response::new(Body::from("<Key>up/${filename}</Key>".to_owned()));
-        *response.status_mut() = StatusCode::CREATED;
+    fn the_redirection_of_a_form_has_the_real_key() {
+        let mut response = Response::new(Body::empty());
         let location = "/done?bucket=b&key=up%2F%24%7Bfilename%7D&etag=0";
         set_header(response.headers_mut(), "location", location);
         name_file(&mut response, "a&b");
-        assert_eq!(response.body().bytes().unwrap(), "<Key>up/a&amp;b</Key>");
         let location = &response.headers()["location"];
         assert_eq!(location, "/done?bucket=b&key=up%2Fa%26b&etag=0");
     }

@@ -3,7 +3,6 @@ use super::access::{ENFORCED, OWNERSHIP};
 use super::listings::Listing;
 use crate::details::timestamp;
 use crate::errors::{Answer, error, refused};
-use crate::http::controls;
 use crate::presign::REGION;
 use crate::visit::{BUCKET_MODE, Visit};
 use dfs_rpc::trace::carried;
@@ -82,15 +81,15 @@ impl Visit {
         }
         let is_truncated = buckets.len() > most;
         buckets.truncate(most);
-        Ok(S3Response::new(dto::ListBucketsOutput {
+        self.xml_answer(dto::ListBucketsOutput {
             continuation_token: buckets
                 .last()
                 .filter(|_| is_truncated)
                 .and_then(|it| it.name.clone()),
             buckets: Some(buckets),
             owner: Some(self.owner(uid)),
-            prefix: input.prefix.as_deref().map(controls::hide),
-        }))
+            prefix: input.prefix,
+        })
     }
 
     /// Runs in a task, because a client that disconnects must not leave a bucket without its object lock.

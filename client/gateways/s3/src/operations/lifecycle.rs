@@ -1,6 +1,6 @@
 //! Stores the lifecycle rules of a bucket, and names the expiry of an object in answers.
 use super::settings::absent;
-use crate::details::{http_date, seconds_of, shown_xml, timestamp};
+use crate::details::{from_xml, http_date, seconds_of, timestamp};
 use crate::errors::{Answer, error, refused};
 use crate::lifecycle::{Rules, Subject};
 use crate::presign::escaped;
@@ -10,7 +10,7 @@ use dfs_fs::When;
 use dfs_wire::Code;
 use dfs_wire::objects::{LIFECYCLE, id_text};
 use s3s::xml::{Serialize, Serializer};
-use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result, dto};
+use s3s::{S3Error, S3ErrorCode, S3Request, S3Result, dto};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -23,14 +23,12 @@ impl Visit {
         request: S3Request<dto::GetBucketLifecycleConfigurationInput>,
     ) -> Answer<dto::GetBucketLifecycleConfigurationOutput> {
         let stored = self.setting(&request.input.bucket, LIFECYCLE).await?;
-        let stored = stored.and_then(|it| shown_xml::<dto::BucketLifecycleConfiguration>(&it));
+        let stored = stored.and_then(|it| from_xml::<dto::BucketLifecycleConfiguration>(&it));
         let stored = stored.ok_or_else(|| absent("NoSuchLifecycleConfiguration"))?;
-        Ok(S3Response::new(
-            dto::GetBucketLifecycleConfigurationOutput {
-                rules: Some(stored.rules),
-                ..dto::GetBucketLifecycleConfigurationOutput::default()
-            },
-        ))
+        self.xml_answer(dto::GetBucketLifecycleConfigurationOutput {
+            rules: Some(stored.rules),
+            ..dto::GetBucketLifecycleConfigurationOutput::default()
+        })
     }
 
     /// Refuses rules that this gateway would never find.

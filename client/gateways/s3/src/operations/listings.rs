@@ -1,14 +1,13 @@
 //! Lists objects, versions and uploads. The materializer sorts them and finds the common prefixes (FOLD-O1).
 use crate::details::{etag, id_of, timestamp, version_of};
 use crate::errors::{Answer, invalid};
-use crate::http::controls;
 use crate::presign::escaped;
 use crate::visit::Visit;
 use dfs_env::hex;
 use dfs_wire::objects::{self, PAGE_OBJECTS_MAX, id_text, version_text};
 use dfs_wire::v1::object_request::Wanted;
 use dfs_wire::v1::{self, ObjectSet};
-use s3s::{S3Request, S3Response, S3Result, dto};
+use s3s::{S3Request, S3Result, dto};
 
 const STANDARD: &str = "STANDARD";
 
@@ -87,7 +86,7 @@ impl Listing {
     fn shown(&self, key: &str) -> String {
         match self.is_encoded {
             true => escaped(key),
-            false => controls::hide(key),
+            false => key.to_owned(),
         }
     }
 
@@ -173,10 +172,10 @@ impl Visit {
         let listed = self
             .list(&listing, listing.after(input.marker.as_deref(), None))
             .await?;
-        Ok(S3Response::new(dto::ListObjectsOutput {
+        self.xml_answer(dto::ListObjectsOutput {
             name: Some(input.bucket),
             // Clients do not decode the prefix in this version of the listing.
-            prefix: Some(controls::hide(&listing.prefix)),
+            prefix: Some(listing.prefix.clone()),
             marker: Some(listing.shown(input.marker.as_deref().unwrap_or_default())),
             max_keys: Some(listing.limit.cast_signed()),
             is_truncated: Some(listed.is_truncated),
@@ -186,7 +185,7 @@ impl Visit {
             next_marker: listed.marker().map(|it| listing.shown(it)),
             encoding_type: input.encoding_type,
             ..dto::ListObjectsOutput::default()
-        }))
+        })
     }
 
     /// A token is the last key or prefix of the page before, so every gateway can continue a listing.
@@ -206,7 +205,7 @@ impl Visit {
         let listed = self
             .list(&listing, listing.after(marker.as_deref(), None))
             .await?;
-        Ok(S3Response::new(dto::ListObjectsV2Output {
+        self.xml_answer(dto::ListObjectsV2Output {
             name: Some(input.bucket),
             prefix: Some(listing.shown(&listing.prefix)),
             max_keys: Some(listing.limit.cast_signed()),
@@ -220,7 +219,7 @@ impl Visit {
             encoding_type: input.encoding_type,
             start_after: input.start_after.map(|it| listing.shown(&it)),
             ..dto::ListObjectsV2Output::default()
-        }))
+        })
     }
 
     async fn after_version(
@@ -286,7 +285,7 @@ impl Visit {
             });
         }
         self.are_markers.get_or_init(|| are_markers);
-        Ok(S3Response::new(dto::ListObjectVersionsOutput {
+        self.xml_answer(dto::ListObjectVersionsOutput {
             common_prefixes: Some(listing.shown_prefixes(&listed)),
             delimiter: listing.shown_delimiter(),
             encoding_type: input.encoding_type,
@@ -301,7 +300,7 @@ impl Visit {
             version_id_marker: Some(input.version_id_marker.unwrap_or_default()),
             versions: Some(versions),
             ..dto::ListObjectVersionsOutput::default()
-        }))
+        })
     }
 
     pub(super) async fn list_multipart_uploads(
@@ -323,7 +322,7 @@ impl Visit {
             upload_id: Some(id_text(upload.order)),
             ..dto::MultipartUpload::default()
         };
-        Ok(S3Response::new(dto::ListMultipartUploadsOutput {
+        self.xml_answer(dto::ListMultipartUploadsOutput {
             bucket: Some(input.bucket),
             common_prefixes: Some(listing.shown_prefixes(&listed)),
             delimiter: listing.shown_delimiter(),
@@ -337,6 +336,6 @@ impl Visit {
             upload_id_marker: Some(input.upload_id_marker.unwrap_or_default()),
             uploads: Some(listed.objects.iter().map(shown).collect()),
             ..dto::ListMultipartUploadsOutput::default()
-        }))
+        })
     }
 }

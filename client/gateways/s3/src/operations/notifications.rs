@@ -1,6 +1,5 @@
 //! Stores which events of a bucket go to which targets. A bridge reads this setting, and sends the events.
 use crate::errors::{Answer, invalid, lacking, refused};
-use crate::http::controls;
 use crate::visit::Visit;
 use bytes::Bytes;
 use dfs_fs::Consumer;
@@ -9,7 +8,7 @@ use dfs_wire::pins::check_name;
 use dfs_wire::{Code, v1};
 use prost::Message;
 use s3s::dto::FilterRuleName;
-use s3s::{S3Request, S3Response, S3Result, dto};
+use s3s::{S3Request, S3Result, dto};
 use std::collections::BTreeSet;
 
 const EVENTS: [&str; 11] = [
@@ -86,7 +85,7 @@ fn filter(stored: &v1::BucketNotification) -> Option<dto::NotificationConfigurat
     let rules = all.into_iter().filter(|it| !it.1.is_empty());
     let rules = rules.map(|(name, value)| dto::FilterRule {
         name: Some(FilterRuleName::from_static(name)),
-        value: Some(controls::hide(value)),
+        value: Some(value.clone()),
     });
     let rules: Vec<_> = rules.collect();
     (!rules.is_empty()).then_some(dto::NotificationConfigurationFilter {
@@ -105,7 +104,7 @@ impl Visit {
         let all = v1::BucketNotifications::decode(setting.unwrap_or_default());
         let (mut queues, mut topics) = (Vec::new(), Vec::new());
         for stored in all.unwrap_or_default().notifications {
-            let (filter, id) = (filter(&stored), Some(controls::hide(&stored.id)));
+            let (filter, id) = (filter(&stored), Some(stored.id));
             let events = stored.events.into_iter().map(dto::Event::from).collect();
             match stored.is_topic {
                 true => topics.push(dto::TopicConfiguration {
@@ -122,13 +121,11 @@ impl Visit {
                 }),
             }
         }
-        Ok(S3Response::new(
-            dto::GetBucketNotificationConfigurationOutput {
-                queue_configurations: Some(queues),
-                topic_configurations: Some(topics),
-                ..dto::GetBucketNotificationConfigurationOutput::default()
-            },
-        ))
+        self.xml_answer(dto::GetBucketNotificationConfigurationOutput {
+            queue_configurations: Some(queues),
+            topic_configurations: Some(topics),
+            ..dto::GetBucketNotificationConfigurationOutput::default()
+        })
     }
 
     /// FOLD-K7: a target is a consumer that an operator has made for the buckets of this gateway.

@@ -1,6 +1,6 @@
 //! The settings of a bucket, which are attributes of its directory, and the answers about ACLs.
 use super::locks::wrong_state;
-use crate::details::{BUCKET_TAGS_MAX, shown_xml, stored_tags, tags_of, version_of};
+use crate::details::{BUCKET_TAGS_MAX, from_xml, stored_tags, tags_of, version_of};
 use crate::errors::{Answer, error, lacking, named, refused};
 use crate::http::{cors, screen};
 use crate::visit::Visit;
@@ -132,13 +132,13 @@ impl Visit {
         request: S3Request<dto::GetBucketCorsInput>,
     ) -> Answer<dto::GetBucketCorsOutput> {
         let stored = self.setting(&request.input.bucket, cors::SETTING).await?;
-        let rules = stored.and_then(|it| shown_xml::<dto::CORSConfiguration>(&it));
+        let rules = stored.and_then(|it| from_xml::<dto::CORSConfiguration>(&it));
         let cors_rules = Some(
             rules
                 .ok_or_else(|| absent("NoSuchCORSConfiguration"))?
                 .cors_rules,
         );
-        Ok(S3Response::new(dto::GetBucketCorsOutput { cors_rules }))
+        self.xml_answer(dto::GetBucketCorsOutput { cors_rules })
     }
 
     pub(super) async fn put_bucket_cors(

@@ -4,7 +4,6 @@ use super::writes::new_version;
 use crate::checksums::{self, Algorithm, take_fields, with_fields};
 use crate::details::{self, etag, id_of, said, timestamp};
 use crate::errors::{Answer, error, invalid, lacking, no_such_bucket, no_such_key};
-use crate::http::controls;
 use crate::incoming::{Incoming, Purpose};
 use crate::presign::escaped;
 use crate::visit::{Visit, details_of};
@@ -215,14 +214,17 @@ impl Visit {
         let done = self
             .change(&self.address(&input.bucket, &input.key)?, begin, None, None)
             .await?;
-        Ok(S3Response::new(dto::CreateMultipartUploadOutput {
+        let mut output = dto::CreateMultipartUploadOutput {
             upload_id: Some(id_text(done.ok_or_else(no_such_bucket)?.number)),
             bucket: Some(input.bucket),
-            key: Some(controls::hide(&input.key)),
+            key: Some(input.key),
             checksum_type: checksums::kind(details.checksum.as_ref()),
             checksum_algorithm: details.checksum.map(|it| it.algorithm.into()),
             ..dto::CreateMultipartUploadOutput::default()
-        }))
+        };
+        self.write_xml(&output)?;
+        output.key = None;
+        Ok(S3Response::new(output))
     }
 
     /// Returns the ETag and the checksum of the part.
@@ -321,9 +323,9 @@ impl Visit {
                 checksums::fields(details_of(&info).checksum.as_ref(), 0)
             ));
         }
-        Ok(S3Response::new(dto::ListPartsOutput {
+        self.xml_answer(dto::ListPartsOutput {
             bucket: Some(input.bucket),
-            key: Some(controls::hide(&input.key)),
+            key: Some(input.key),
             upload_id: Some(input.upload_id),
             checksum_type: checksums::kind(upload.details.checksum.as_ref()),
             checksum_algorithm: upload.details.checksum.map(|it| it.algorithm.into()),
@@ -338,7 +340,7 @@ impl Visit {
             parts: Some(parts),
             storage_class: Some(dto::StorageClass::from_static(dto::StorageClass::STANDARD)),
             ..dto::ListPartsOutput::default()
-        }))
+        })
     }
 
     pub(super) fn initiator(&self, uid: u32) -> dto::Initiator {
@@ -465,16 +467,19 @@ impl Visit {
         let output = dto::CompleteMultipartUploadOutput {
             location: Some(format!("/{}/{}", input.bucket, escaped(&input.key))),
             bucket: Some(input.bucket),
-            key: Some(controls::hide(&input.key)),
+            key: Some(input.key),
             checksum_type: checksums::kind(checksum),
             e_tag: etag(&text),
             version_id,
             ..dto::CompleteMultipartUploadOutput::default()
         };
-        Ok(S3Response::new(with_fields!(
+        let mut output = with_fields!(
             output,
             checksums::fields(checksum, details.part_sizes.len())
-        )))
+        );
+        self.write_xml(&output)?;
+        output.key = None;
+        Ok(S3Response::new(output))
     }
 
     pub(super) async fn abort_multipart_upload(

@@ -5,7 +5,7 @@ use crate::checksums::{self, Algorithm, take_fields, with_fields};
 use crate::details::{self, OBJECT_TAGS_MAX, etag, said, version_of};
 use crate::errors::{Answer, error, lacking, no_such_bucket, no_such_key};
 use crate::http::form::FILE_NAME;
-use crate::http::{controls, screen};
+use crate::http::screen;
 use crate::incoming::{Incoming, Purpose};
 use crate::lifecycle::Subject;
 use crate::visit::Visit;
@@ -83,6 +83,18 @@ impl Visit {
         self.authorize(asked).await
     }
 
+    /// The client gets this XML only if its form asks for status 201.
+    fn write_form_answer(&self, input: &dto::PutObjectInput, etag: &str) -> S3Result {
+        let (bucket, key) = (&input.bucket, &input.key);
+        let location = &format!("/{bucket}/{key}");
+        self.write_xml(&dto::PostResponse {
+            location,
+            bucket,
+            key,
+            etag,
+        })
+    }
+
     /// Also answers forms.
     pub(super) async fn put_object(
         &self,
@@ -133,6 +145,9 @@ impl Visit {
         else {
             return Err(self.missing(&input.bucket, no_such_key()).await);
         };
+        if request.method == Method::POST {
+            self.write_form_answer(&input, &stored.etag)?;
+        }
         let expiration = self
             .expiration(&input.bucket, &subject, done.log_time_us)
             .await;
@@ -177,7 +192,7 @@ impl Visit {
         Ok(dto::DeletedObject {
             delete_marker: done.is_delete_marker.then_some(true),
             delete_marker_version_id: done.is_delete_marker.then(|| version_text(done.number)),
-            key: Some(controls::hide(&object.key)),
+            key: Some(object.key.clone()),
             version_id: object.version_id.clone(),
         })
     }
@@ -252,17 +267,17 @@ impl Visit {
                 Err(error) if *error.code() == S3ErrorCode::NoSuchBucket => return Err(error),
                 Err(error) => errors.push(dto::Error {
                     code: Some(error.code().as_str().to_owned()),
-                    key: Some(controls::hide(&object.key)),
+                    key: Some(object.key.clone()),
                     message: error.message().map(str::to_owned),
-                    version_id: object.version_id.as_deref().map(controls::hide),
+                    version_id: object.version_id.clone(),
                 }),
             }
         }
-        Ok(S3Response::new(dto::DeleteObjectsOutput {
+        self.xml_answer(dto::DeleteObjectsOutput {
             deleted: (asked.quiet != Some(true)).then_some(deleted),
             errors: Some(errors),
             ..dto::DeleteObjectsOutput::default()
-        }))
+        })
     }
 
     /// Returns the id of the version.

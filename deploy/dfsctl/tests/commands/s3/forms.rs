@@ -85,3 +85,70 @@ fn a_file_ends_at_the_next_boundary() {
     assert_eq!(post(&s3, &of("cut off")).status, 400);
     assert!(s3.ok("GET /my-bucket/f.txt.old", "").text() == large);
 }
+
+/// Returns a whole form with further fields. Its policy lets them have any value.
+fn form_with(s3: &Client, key: &str, more: &[(&str, &str)]) -> String {
+    let mut conditions = r#"["starts-with","$key","up/"],{"bucket":"my-bucket"}"#.to_owned();
+    let mut fields = String::new();
+    for (name, value) in more {
+        conditions += &format!(r#",["starts-with","${name}",""]"#);
+        fields += &format!(
+            "--*****\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n{value}\r\n"
+        );
+    }
+    fields + &form(s3, &conditions, key, "posted") + "\r\n--*****--\r\n"
+}
+
+#[test]
+fn a_control_character_does_not_change_the_refusal_of_a_policy() {
+    let (_system, s3) = Client::up();
+    let refused = [
+        form_with(&s3, "elsewhere\u{1}", &[]),
+        form_with(&s3, "up/k", &[]).replace("<Value>b<", "<Value>\u{1}<"),
+        form_with(&s3, "up/k", &[("bucket", "other\u{1}")]),
+    ];
+    let errors = refused.map(|form| post(&s3, &form).error());
+    assert_eq!(errors, ["403 AccessDenied"; 3]);
+    assert!(s3.ok("GET /my-bucket", "").all("Key").is_empty());
+}
+
+#[test]
+fn the_answer_to_a_form_names_its_key() {
+    let (_system, s3) = Client::up();
+    let created = [("success_action_status", "201")];
+    for (key, shown, target) in [
+        ("up/&${filename}", "up/&amp;f.txt", "up/%26f.txt"),
+        ("up/\u{1}${filename}", "up/\u{1}f.txt", "up/%01f.txt"),
+    ] {
+        let answer = post(&s3, &form_with(&s3, key, &created));
+        assert_eq!(answer.status, 201, "{}", answer.text());
+        assert_eq!(answer.header("content-type"), "application/xml");
+        assert_eq!(answer.all("Key"), [shown]);
+        assert_eq!(answer.all("Location"), [format!("/my-bucket/{shown}")]);
+        let stored = s3.ok(&format!("GET /my-bucket/{target}"), "");
+        assert_eq!(
+            answer.all("ETag"),
+            [stored.header("etag").trim_matches('"')]
+        );
+    }
+    let plain = post(
+        &s3,
+        &form_with(&s3, "up/\u{1}", &[("x-amz-meta-a", "\u{1}")]),
+    );
+    assert_eq!((plain.status, plain.text().as_str()), (204, ""));
+    let stored = s3.ok("GET /my-bucket/up/%01", "");
+    assert_eq!(stored.header("x-amz-meta-a"), "=?UTF-8?B?AQ==?=");
+
+    let redirect = [
+        created[0],
+        ("success_action_redirect", "http://localhost/done"),
+    ];
+    let moved = post(&s3, &form_with(&s3, "up/\u{1}${filename}", &redirect));
+    assert_eq!((moved.status, moved.text().as_str()), (303, ""));
+    assert!(
+        moved.header("location").contains("&key=up%2F%01f.txt&"),
+        "{moved:?}"
+    );
+    let no_header = form_with(&s3, "up/k", &[created[0], ("content-type", "\u{1}")]);
+    assert_eq!(post(&s3, &no_header).error(), "400 InvalidArgument");
+}

@@ -17,28 +17,6 @@ fn a_carriage_return_in_a_key_survives_the_xml() {
 }
 
 #[test]
-fn a_control_character_in_a_key_fails_no_request() {
-    let (_system, s3) = Client::up();
-    s3.ok("PUT /my-bucket/a%01", "");
-    for (line, key) in [
-        ("GET /my-bucket", "a\u{1}"),
-        ("GET /my-bucket?prefix=a%01&versions=", "a\u{1}"),
-        ("GET /my-bucket?encoding-type=url&prefix=a%01", "a%01"),
-        ("POST /my-bucket/a%01?uploads=", "a\u{1}"),
-        ("GET /my-bucket?uploads=", "a\u{1}"),
-    ] {
-        assert_eq!(s3.ok(line, "").all("Key"), [key], "{line}");
-    }
-    let rule = "<Rule><Prefix>a\u{1}</Prefix><Status>Enabled</Status><Expiration><Days>1</Days></Expiration></Rule>";
-    let rules = format!("<LifecycleConfiguration>{rule}</LifecycleConfiguration>");
-    s3.ok("PUT /my-bucket?lifecycle=", &rules);
-    assert_eq!(
-        s3.ok("GET /my-bucket?lifecycle=", "").all("Prefix"),
-        ["a\u{1}"]
-    );
-}
-
-#[test]
 fn the_log_names_the_code_of_a_refused_head() {
     let (system, s3) = Client::up();
     let (mut unknown, mut wrong) = (s3.clone(), s3);
