@@ -53,7 +53,8 @@ pub(crate) struct Visit {
     pub(crate) is_body_read: AtomicBool,
     /// Why the body ended early. `s3s` does not pass that on.
     pub(crate) body_error: parking_lot::Mutex<Option<S3Error>>,
-    /// The error that `s3s` got from the gateway.
+    pub(crate) is_head: AtomicBool,
+    /// The error that `s3s` got from the gateway for a HEAD.
     refusal: parking_lot::Mutex<Option<S3Error>>,
     /// The body of a request with XML, as it was sent.
     pub(crate) xml: parking_lot::Mutex<Vec<u8>>,
@@ -116,6 +117,7 @@ impl Visit {
             is_parsed: AtomicBool::new(false),
             is_body_read: AtomicBool::new(false),
             body_error: parking_lot::Mutex::new(None),
+            is_head: AtomicBool::new(false),
             refusal: parking_lot::Mutex::new(None),
             xml: parking_lot::Mutex::default(),
             kept_body: parking_lot::Mutex::default(),
@@ -127,14 +129,19 @@ impl Visit {
         }
     }
 
-    /// Keeps a copy of an error that goes to `s3s`.
+    /// Keeps a copy of an error that goes to `s3s`, if its answer will have no body.
     pub(crate) fn note_refusal(&self, refusal: &S3Error) {
-        let message = refusal.message().unwrap_or_default();
-        *self.refusal.lock() = Some(error(refusal.code().clone(), message));
+        if self.is_head.load(Ordering::Relaxed) {
+            let message = refusal.message().unwrap_or_default();
+            *self.refusal.lock() = Some(error(refusal.code().clone(), message));
+        }
     }
 
-    /// Returns the reason for an answer of `s3s` with this status, if it is known.
-    pub(crate) fn refusal_for(&self, status: StatusCode) -> Option<S3Error> {
+    /// Returns the reason for an answer of `s3s` with this status, if the request is a HEAD and the reason is known.
+    pub(crate) fn refusal_of_head(&self, status: StatusCode) -> Option<S3Error> {
+        if !self.is_head.load(Ordering::Relaxed) {
+            return None;
+        }
         // Between its questions for the secret and for the decision, `s3s` denies only a wrong signature.
         let is_between = self.has_key.load(Ordering::Relaxed) && self.operation.get().is_none();
         let is_wrong = is_between && status == StatusCode::FORBIDDEN;

@@ -86,7 +86,7 @@ impl Guarded {
         }
         let Some((head, rest)) = Head::parse(&head, boundary)? else {
             return Err(match self.visit.is_body_read.load(Ordering::Relaxed) {
-                true => error(S3ErrorCode::MalformedPOSTRequest, "The form has no file."),
+                true => form::malformed("The form has no file."),
                 false => unsigned_form(),
             });
         };

@@ -12,14 +12,16 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// A key can have this in the place of the name of the file.
 pub(crate) const FILE_NAME: &str = "${filename}";
+const TAGS: &str = "tagging";
 /// Each piece of a file costs time and memory for this length. The standard allows 70.
 const BOUNDARY_BYTES_MAX: usize = 256;
 
 /// The part of a form before the bytes of its file.
 #[derive(Debug)]
 pub(super) struct Head {
-    /// The names are in lower case.
-    fields: Vec<(String, String)>,
+    /// The last value of each field, by its name in lower case. `s3s` would take the last value of most fields too, but
+    /// refuse a second one for the signature.
+    fields: BTreeMap<String, String>,
     /// It lacks the directories that some browsers send.
     pub(super) file_name: String,
 }
@@ -35,7 +37,7 @@ pub(super) struct File {
     pub(super) has_ended: bool,
 }
 
-fn malformed(message: &str) -> S3Error {
+pub(super) fn malformed(message: &str) -> S3Error {
     error(S3ErrorCode::MalformedPOSTRequest, message)
 }
 
@@ -87,7 +89,7 @@ impl Head {
         let first = first.or_else(|| form.strip_prefix(&separator[2..]));
         let mut rest =
             first.ok_or_else(|| malformed("The form does not begin with its boundary."))?;
-        let mut fields = Vec::new();
+        let mut fields = BTreeMap::new();
         while let Some((headers, after)) = split(rest, b"\r\n\r\n") {
             let (name, file) = names_in(headers)
                 .ok_or_else(|| malformed("A part of the form has no valid Content-Disposition."))?;
@@ -103,19 +105,17 @@ impl Head {
                 break;
             };
             let value = str::from_utf8(value).map_err(|_| malformed("A field is not in UTF-8."))?;
-            fields.push((name.to_ascii_lowercase(), value.to_owned()));
+            let earlier = fields.insert(name.to_ascii_lowercase(), value.to_owned());
+            if earlier.is_some() && name.eq_ignore_ascii_case(TAGS) {
+                return Err(malformed("A form can have only one field tagging."));
+            }
             rest = next;
         }
         Ok(None)
     }
 
-    fn values(&self, name: &str) -> impl Iterator<Item = &str> {
-        let named = self.fields.iter().filter(move |it| it.0 == name);
-        named.map(|it| it.1.as_str())
-    }
-
     fn value(&self, name: &str) -> Option<&str> {
-        self.values(name).last()
+        self.fields.get(name).map(String::as_str)
     }
 
     pub(super) fn check(&self) -> S3Result {
@@ -132,11 +132,9 @@ impl Head {
 
     /// Returns the field `tagging`, which `s3s` compares with the policy of the form and then drops.
     pub(super) fn tags(&self) -> S3Result<Option<&str>> {
-        match Vec::from_iter(self.values("tagging"))[..] {
-            [] => Ok(None),
-            [tags] => screen::xml(tags.as_bytes()).map(|()| Some(tags)),
-            _ => Err(malformed("A form can have only one field tagging.")),
-        }
+        let tags = self.value(TAGS);
+        screen::xml(tags.unwrap_or_default().as_bytes())?;
+        Ok(tags)
     }
 
     /// Writes it with the boundary `own`. `s3s` gets no name of the file, so that it compares the key with the policy as it
@@ -144,9 +142,7 @@ impl Head {
     pub(super) fn written(&self, own: &str) -> S3Result<Bytes> {
         let begin = format!("--{own}\r\nContent-Disposition: form-data; name=");
         let mut text = String::new();
-        // `s3s` would take the last value of most fields, but refuse a second one for the signature.
-        let last: BTreeMap<_, _> = self.fields.iter().map(|it| (&it.0, &it.1)).collect();
-        for (name, value) in last {
+        for (name, value) in &self.fields {
             if value.contains(own) {
                 return Err(malformed("A field contains a boundary."));
             }
@@ -215,16 +211,16 @@ mod tests {
 
     #[test]
     fn an_empty_field_leaves_the_next_one_alone() {
-        let empty = field("a", "");
+        let short = field("b", "");
         let form = [
-            &empty,
-            &empty[..empty.len() - 2],
+            &field("a", ""),
+            &short[..short.len() - 2],
             &field("key", "k"),
             &field("file", ""),
         ]
         .concat();
         let (head, _) = Head::parse(form.as_bytes(), "B").unwrap().unwrap();
-        assert_eq!(Vec::from_iter(head.values("a")), ["", ""]);
+        assert_eq!([head.value("a"), head.value("b")], [Some(""); 2]);
         assert_eq!(head.value("key"), Some("k"));
     }
 

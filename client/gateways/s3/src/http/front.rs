@@ -22,6 +22,8 @@ pub(super) async fn answer(
     let trace = gateway.traces.begin(&gateway.env);
     let visit = Arc::new(Visit::new(gateway.clone(), peer));
     let (head, incoming) = request.into_parts();
+    let is_head = head.method == Method::HEAD;
+    visit.is_head.store(is_head, Ordering::Relaxed);
     // `hyper` sends no "100 Continue" for an empty body. Many versions of boto3 and `aws` then misread the next answer on
     // the connection, and wait for a minute.
     let is_last = incoming.is_end_stream() && head.headers.contains_key("expect");
@@ -64,7 +66,8 @@ async fn serve(
     if sts::is_asked(&head.method, &head.uri, &head.headers) {
         let _ = visit.operation.set(sts::OPERATION.to_owned());
     }
-    let _ = visit.reading.set(screen::request(&mut head)?);
+    let screen::Screened { reading, moved } = screen::request(&mut head)?;
+    let _ = visit.reading.set(reading);
     let is_form = screen::is_form(&head);
     if let Some(token) = head.headers.get(sessions::TOKEN) {
         let _ = visit
@@ -86,9 +89,8 @@ async fn serve(
     service.set_host(gateway.domains.clone());
     service.set_config(match is_form {
         true => gateway.form_limits.clone(),
-        false => limits_for(gateway, &head),
+        false => limits_for(gateway, moved),
     });
-    let is_head = head.method == Method::HEAD;
     let service = service.build();
     let response = Box::pin(service.call(Request::from_parts(head, body)))
         .await
@@ -113,7 +115,7 @@ async fn serve(
         let message = "The body cannot be read, or does not match the header x-amz-content-sha256.";
         return Err(error(S3ErrorCode::InvalidRequest, message));
     }
-    if is_head && let Some(refusal) = visit.refusal_for(response.status()) {
+    if let Some(refusal) = visit.refusal_of_head(response.status()) {
         // `s3s` has left out the body, which the log reads. It is not sent.
         *response.body_mut() = response_of(refusal).into_body();
     }
@@ -151,13 +153,13 @@ fn against_policy() -> S3Error {
     error(S3ErrorCode::AccessDenied, message)
 }
 
-/// `screen` has moved the signed parameters of a link into headers, and has refused the headers `x-amz-…` that it does not sign.
-fn limits_for(gateway: &Gateway, head: &Parts) -> Arc<dyn S3ConfigProvider> {
-    if head.headers.contains_key("authorization") {
+/// The headers in `moved` are signed as parameters of a link, so `s3s` must accept them although the link does not list them.
+fn limits_for(gateway: &Gateway, moved: Vec<String>) -> Arc<dyn S3ConfigProvider> {
+    if moved.is_empty() {
         return gateway.limits.clone();
     }
     let mut limits = S3Config::clone(&gateway.limits.snapshot());
-    limits.unsigned_amz_header_allowlist = head.headers.keys().map(ToString::to_string).collect();
+    limits.unsigned_amz_header_allowlist.extend(moved);
     Arc::new(StaticConfigProvider::new(Arc::new(limits)))
 }
 

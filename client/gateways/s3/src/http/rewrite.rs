@@ -87,18 +87,16 @@ pub(super) fn complete_error(response: &mut Response<Body>, operation: &str, req
 
 /// Improves the XML of an error that `s3s` has made.
 fn explained(xml: &str) -> String {
-    for (code, message) in MESSAGES {
-        let with = |message: &str| format!("<Code>{code}</Code><Message>{message}</Message>");
+    let code = xml.split_once("<Code>").and_then(|it| it.1.split_once('<'));
+    let code = code.map_or("", |it| it.0);
+    if let Some((_, message)) = MESSAGES.iter().find(|it| it.0 == code) {
         let usual = S3ErrorCode::from_bytes(code.as_bytes()).and_then(|it| it.default_message());
-        let usual = with(
-            &usual
-                .unwrap_or_default()
-                .replace('\'', "&apos;")
-                .replace('"', "&quot;"),
-        );
-        if xml.contains(&usual) {
-            return xml.replace(&usual, &with(message));
-        }
+        let usual = usual
+            .unwrap_or_default()
+            .replace('\'', "&apos;")
+            .replace('"', "&quot;");
+        let element = |text: &str| format!("<Message>{text}</Message>");
+        return xml.replace(&element(&usual), &element(message));
     }
     xml.replace(
         " implemented yet</Message>",

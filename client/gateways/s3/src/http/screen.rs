@@ -1,5 +1,6 @@
 //! Refuses requests that `s3s` would accept although they are unsafe, or carry out as something else than they ask for.
 use crate::checksums::Algorithm;
+use crate::details::stored_expiry;
 use crate::errors::{error, invalid, lacking};
 use crate::presign::{LIFETIME_MAX, REGION};
 use crate::visit::Reading;
@@ -83,8 +84,16 @@ pub(crate) fn is_form(head: &Parts) -> bool {
     head.method == Method::POST && kinds.any(is_of_form)
 }
 
-/// Checks the head of a request, and returns the state that it wants to read.
-pub(crate) fn request(head: &mut Parts) -> S3Result<Reading> {
+/// The facts that the check of a head has found.
+#[derive(Debug)]
+pub(crate) struct Screened {
+    pub(crate) reading: Reading,
+    /// The names of the headers that were made from the parameters of a link.
+    pub(crate) moved: Vec<String>,
+}
+
+/// Checks the head of a request, and prepares it for `s3s`.
+pub(crate) fn request(head: &mut Parts) -> S3Result<Screened> {
     let bytes = head
         .headers
         .iter()
@@ -105,16 +114,18 @@ pub(crate) fn request(head: &mut Parts) -> S3Result<Reading> {
     if is_form(head) && (is_link || head.headers.contains_key("authorization")) {
         return Err(invalid("The signature of a form must be in its fields."));
     }
-    if is_link {
-        move_to_headers(&query, &mut head.headers)?;
-    }
+    let moved = match is_link {
+        true => move_to_headers(&query, &mut head.headers)?,
+        false => Vec::new(),
+    };
     for (name, value) in &head.headers {
         if name.as_str().starts_with("x-amz-") && !is_acl(name.as_str()) {
             feature(name.as_str(), &String::from_utf8_lossy(value.as_bytes()))?;
         }
     }
     drop_unusable(&mut head.headers, &query);
-    reading(head)
+    let reading = reading(head)?;
+    Ok(Screened { reading, moved })
 }
 
 /// HTTP lets a server ignore these headers, and S3 does so if it cannot use them, as with several ranges. `s3s` refuses
@@ -124,6 +135,7 @@ fn drop_unusable(headers: &mut HeaderMap, query: &Query) {
         let text = |name: &str| Some(headers.get(name)?.to_str().unwrap_or_default());
         let is_usable = text(name).is_none_or(|value| match name {
             "range" => Range::parse(value).is_ok(),
+            "expires" => stored_expiry(value).is_ok(),
             _ => Timestamp::parse(TimestampFormat::HttpDate, value).is_ok(),
         });
         if is_usable {
@@ -141,8 +153,8 @@ pub(super) fn old_signature() -> S3Error {
     error(S3ErrorCode::InvalidRequest, message)
 }
 
-/// `s3s` verifies the headers that a signature names. Whoever has a link could add others, such as the source of a copy, and
-/// for links only this function refuses them.
+/// `s3s` verifies the headers that a signature names. Anybody who has a link could add others, such as the source of a
+/// copy or `x-dfs-at`. `s3s` refuses only those that begin with `x-amz-` and are not made from a parameter.
 fn check_signature(headers: &HeaderMap, query: &Query) -> S3Result {
     let authorization = headers
         .get("authorization")
@@ -236,8 +248,9 @@ fn check_region(headers: &HeaderMap) -> S3Result {
 }
 
 /// SDKs put headers such as metadata into the query of a link, where they are signed too. Their checksum is that of an empty
-/// body, because they do not know the bytes yet.
-fn move_to_headers(query: &Query, headers: &mut HeaderMap) -> S3Result {
+/// body, because they do not know the bytes yet. Returns the names of the new headers.
+fn move_to_headers(query: &Query, headers: &mut HeaderMap) -> S3Result<Vec<String>> {
+    let mut moved = Vec::new();
     for (name, value) in query.iter().take(HEADER_BYTES_MAX / 16) {
         let name = name.to_ascii_lowercase();
         let is_header = name.strip_prefix("x-amz-").is_some_and(|rest| {
@@ -256,9 +269,12 @@ fn move_to_headers(query: &Query, headers: &mut HeaderMap) -> S3Result {
                 "A parameter x-amz-… has characters that a header cannot have.",
             ));
         };
-        headers.entry(name).or_insert(value);
+        if !headers.contains_key(&name) {
+            moved.push(name.to_string());
+            headers.insert(name, value);
+        }
     }
-    Ok(())
+    Ok(moved)
 }
 
 /// These headers are checked after the policies, whose denial comes first.
@@ -490,7 +506,7 @@ mod tests {
             &format!("{LINK}&x-amz-meta-a=1&x-amz-checksum-crc32=AAAAAA%3D%3D"),
             &[],
         );
-        request(&mut head).unwrap();
+        assert_eq!(request(&mut head).unwrap().moved, ["x-amz-meta-a"]);
         let names: Vec<_> = head.headers.keys().map(HeaderName::as_str).collect();
         assert_eq!(names, ["x-amz-meta-a"]);
     }
