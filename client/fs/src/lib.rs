@@ -81,6 +81,9 @@
 //! - F23 If two different files meet under one name in a bucket with versioning, and one has a version id, neither replaces
 //!   the other. The one that was put first moves to `.s3/versions` in its own cluster, under the next lower number if its own
 //!   is taken. In a one-way stream, that is the one of the target. No conflict moves a version back to its key, so this ends.
+//! - F24 A locked version cannot leave its key, not even for a while (FOLD-Q8). If it is in the way, and a waiting change
+//!   will move it, it moves to its last place at once. If a conflict in a two-way stream would give it another key or number,
+//!   its rival gives way instead, unless that one is locked too.
 
 mod acting;
 mod address;

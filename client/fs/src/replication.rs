@@ -1,4 +1,4 @@
-//! Replicates a directory to a directory of another cluster, in one direction or in both (FS-F9 to FS-F23).
+//! Replicates a directory to a directory of another cluster, in one direction or in both (FS-F9 to FS-F24).
 //!
 //! The stream reads the feeds of both clusters, and handles the earliest waiting change first. So every change that waits in
 //! the receiving cluster is a later one, which its sender did not know. `deploy/docs/streams.md` has the rule for these.
@@ -10,6 +10,7 @@
 //! - `names.rs`, `obstacles.rs`, `contents.rs`: decide the next write for a change; `ahead.rs`: reads for them
 //! - `objects.rs`: adds what S3 knows about an entry to such a write
 //! - `hidden.rs`: leaves `.s3` to the owner of each bucket; `versions.rs`: keeps two versions that meet at one key
+//! - `locks.rs`: lets a version with an object lock keep its place in a conflict
 //! - `rights.rs`: keeps a conflict from opening an entry; `own_entries.rs`: does so for those that only one cluster has
 //! - `write.rs`: makes it one record with the cursors (FOLD-V2); `run.rs`: sends several writes together
 //! - `transfer.rs`: brings the bytes of a file to the other cluster; `saving.rs`: continues that after an interruption
@@ -26,6 +27,7 @@ mod contents;
 mod end;
 mod explain;
 mod hidden;
+mod locks;
 mod names;
 mod nodes;
 mod objects;
@@ -43,6 +45,7 @@ mod transfer;
 mod versions;
 mod write;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -174,6 +177,8 @@ struct Attempt {
     /// The winner of a join was sent the object of the loser.
     has_given_object: bool,
     compared: Option<contents::Comparison>,
+    /// The inodes that an object lock has kept from being renamed.
+    locked: BTreeSet<(Side, u64)>,
 }
 
 /// An open stream. After a refusal, or after a call was dropped, continue only with [`Stream::reopen`].
@@ -198,6 +203,9 @@ pub struct Stream {
 }
 
 impl Stream {
+    /// The name in the records of a stream, unless it signs in.
+    pub const ACTOR: &str = "stream";
+
     /// Makes the pins of a stream in both clusters, and returns the record in the source. It is paused, and the entries that
     /// exist are its first changes. `options` has the budget and the policy of both pins. `Conflict`: another stream
     /// between these clusters has some of its entries, in the same direction.
@@ -568,7 +576,7 @@ impl Stream {
             let (write, attempt) = Box::pin(self.decide(side, change, None)).await?;
             self.attempt = attempt;
             let (changed, completes) = (write.side, write.completes);
-            let directories = write.directories();
+            let (directories, renamed) = (write.directories(), write.renamed());
             match Box::pin(self.write(write, side, change)).await {
                 Ok(lsn) => {
                     Box::pin(self.read_after(changed, lsn, side, completes.into())).await?;
@@ -588,6 +596,13 @@ impl Stream {
                         return Err(as_busy(&refusal));
                     }
                     Box::pin(self.read_feeds()).await?;
+                }
+                Err(it)
+                    if it.state_cause() == StateCause::ObjectLocked
+                        && renamed.is_some_and(|it| !self.attempt.locked.contains(&it)) =>
+                {
+                    self.attempt.locked.extend(renamed);
+                    self.attempt.sends_present = true;
                 }
                 Err(it)
                     if !self.attempt.sends_present

@@ -56,6 +56,8 @@ pub(super) struct Decision<'a> {
     /// The clusters that the change has passed before the sender.
     pub(super) via: &'a [u64],
     pub(super) is_in_run: bool,
+    /// The locked versions of the receiver for which it has looked for their later places. These may form a cycle.
+    pub(super) moved_ahead: Vec<u64>,
     pub(super) attempt: Attempt,
 }
 
@@ -75,6 +77,7 @@ impl Stream {
             change_at: change.at,
             via: &change.via,
             is_in_run: run.is_some(),
+            moved_ahead: Vec::new(),
             attempt: self.attempt.clone(),
         };
         let write = Box::pin(decision.next_write(change, before)).await?;

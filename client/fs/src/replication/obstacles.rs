@@ -8,9 +8,9 @@ use super::Side;
 use super::contents::winner_and_loser;
 use super::end::place_of;
 use super::hidden::looks_hidden;
+use super::locks::Locked;
 use super::names::{Arrival, Decision, Placing};
 use super::nodes::Node;
-use super::objects::has_lock;
 use super::rights::stay_apart;
 use super::write::{Action, Write};
 use crate::address::{Address, MAIN_TREE};
@@ -185,20 +185,71 @@ impl Decision<'_> {
             taken.row.places = names;
             return Box::pin(self.join(placing, taken, is_copy)).await;
         }
+        Box::pin(self.separate(&placing, to, &taken)).await
+    }
+
+    /// Renames one of two entries that have the same name and cannot become one. `None`: a later change does that.
+    async fn separate(
+        &mut self,
+        placing: &Placing,
+        to: StreamPlace,
+        taken: &Node,
+    ) -> Result<Option<Write>, Refusal> {
+        let (own, is_later) = (&placing.own, taken.waiting.parts.names);
+        let is_leaving = !is_later && self.is_moved_later(own.side, taken.inode()).await?;
+        let is_locked = Box::pin(self.locked(taken)).await? > Locked::No;
         // S3 would make a second `.s3` while the first one is aside.
-        let must_stay = taken.entry.as_ref().is_some_and(looks_hidden);
-        if placing.may_wait && (waiting.parts.names || !is_moved_later || must_stay) {
+        let must_stay = is_locked || taken.entry.as_ref().is_some_and(looks_hidden);
+        if placing.may_wait && (!is_leaving || must_stay) {
             return Ok(None);
         }
-        Box::pin(self.check_ring(&taken)).await?;
-        let write = if waiting.parts.names {
-            let parent = placing.place.parent;
-            Box::pin(self.give_way(&placing.own, placing.place.clone(), parent)).await?
-        } else {
+        Box::pin(self.check_ring(taken)).await?;
+        if is_leaving {
             let parent = to.parent;
-            Box::pin(self.move_aside(&taken, to, parent)).await?
+            return match is_locked {
+                true => Box::pin(self.move_ahead(taken, to)).await,
+                false => Box::pin(self.move_aside(taken, to, parent)).await,
+            }
+            .map(Some);
+        }
+        let own_gives_way = match is_later {
+            true => !Box::pin(self.wins_by_lock(own, taken)).await?,
+            false => Box::pin(self.wins_by_lock(taken, own)).await?,
         };
-        Ok(Some(write))
+        let (loser, from) = match own_gives_way {
+            true => (own, placing.place.clone()),
+            false => (taken, to),
+        };
+        let parent = from.parent;
+        Box::pin(self.give_way(loser, from, parent)).await.map(Some)
+    }
+
+    /// FS-F24: moves a locked version to the place that its partner has now, before the waiting change that would do so.
+    async fn move_ahead(&mut self, version: &Node, from: StreamPlace) -> Result<Write, Refusal> {
+        if !version.is_directory()
+            && !self.moved_ahead.contains(&version.inode())
+            && let Some(own) = self.partner(version.side, version.inode()).await?
+            && let [place] = &own.row.places[..]
+        {
+            self.moved_ahead.push(version.inode());
+            let placing = Placing {
+                place: place.clone(),
+                own,
+                arrival: Arrival::Moved {
+                    partner: Box::new(version.clone()),
+                    from: Some(from.clone()),
+                    replaced: 0,
+                },
+                may_wait: false,
+                completes: false,
+            };
+            if let Some(write) = Box::pin(self.place(placing)).await? {
+                return Ok(write);
+            }
+        }
+        // This succeeds only if the lock has ended.
+        let parent = from.parent;
+        Box::pin(self.move_aside(version, from, parent)).await
     }
 
     /// Returns false if making one directory of two could open one of them.
@@ -250,12 +301,13 @@ impl Decision<'_> {
             let is_staying = self.will_move(side, entry.inode).await?;
             if !is_staying && self.is_moved_later(side.other(), entry.inode).await? {
                 let from = place_of(&entry);
-                // A locked version cannot leave its key, not even for a while (FOLD-Q8), so its directory stays.
                 // A listing shows no locks.
-                if end.entry_at(&from).await?.as_ref().is_some_and(has_lock) {
+                let entry = end.entry_at(&from).await?.unwrap_or(entry);
+                let node = self.node_of(side, entry).await?;
+                // A locked version cannot leave its key, not even for a while (FOLD-Q8), so its directory stays.
+                if Box::pin(self.locked(&node)).await? > Locked::No {
                     return Ok(None);
                 }
-                let node = self.node_of(side, entry).await?;
                 return Box::pin(self.move_aside(&node, from, top)).await.map(Some);
             }
         }

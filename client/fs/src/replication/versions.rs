@@ -3,7 +3,7 @@
 //! The loser moves to `.s3/versions` in its own cluster. That is a change of this cluster, and is sent like any other.
 
 use bytes::Bytes;
-use dfs_wire::objects::names::{Area, Ending, HiddenPath, key_at};
+use dfs_wire::objects::names::{Area, Ending, HiddenPath, key_at, parse};
 use dfs_wire::objects::{HIDDEN, HIDDEN_MODE, may_use_hidden};
 use dfs_wire::v1::StreamPlace;
 use dfs_wire::v1::object_request::Wanted;
@@ -49,6 +49,11 @@ impl<'a> Rival<'a> {
         let etag = |it: Rival<'_>| object_of(it.entry).map(|info| info.etag);
         let has_etag = || etag(self).is_some_and(|it| !it.is_empty()) && etag(self) == etag(other);
         self.number == other.number && (self.number == 0 || has_etag())
+    }
+
+    fn is_renumbered_by(self, write: &Write) -> bool {
+        let is_other = |(_, ending)| ending != Ending::of_version(self.number);
+        matches!(&write.action, Action::Rename { to } if parse(&to.name).is_some_and(is_other))
     }
 
     /// A put that still waits is later than all that were sent, even if the clocks differ. A move does not count, so a
@@ -103,7 +108,14 @@ impl Decision<'_> {
             true => (found, sent),
             false => (sent, found),
         };
-        let write = Box::pin(self.make_earlier(loser, winner.number)).await?;
+        let mut write = Box::pin(self.make_earlier(loser, winner.number)).await?;
+        // FS-F24: a locked version can become an earlier one, but cannot get another number.
+        if write.as_ref().is_some_and(|it| loser.is_renumbered_by(it))
+            && Box::pin(self.wins_by_lock(loser.node, winner.node)).await?
+        {
+            let instead = Box::pin(self.make_earlier(winner, loser.number)).await?;
+            write = instead.or(write);
+        }
         self.attempt.is_conflict |= write.is_some();
         Ok(write)
     }

@@ -155,6 +155,12 @@ impl Write {
         }
     }
 
+    /// Returns the inode that it renames, with its cluster.
+    pub(super) fn renamed(&self) -> Option<(Side, u64)> {
+        let inode = self.expected.first()?.inode;
+        matches!(self.action, Action::Rename { .. }).then_some((self.side, inode))
+    }
+
     /// Returns the bytes of files that it sends.
     pub(super) fn bytes(&self) -> u64 {
         match &self.action {

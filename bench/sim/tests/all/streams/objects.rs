@@ -1,4 +1,6 @@
 //! Tests that S3 shows the same keys, ETags, metadata and tags at both ends of a stream (FS-F20).
+mod locks;
+
 use super::{
     ROUNDS, Site, When, assert_once_and_in_order, create, drain, interrupt, open, quiet_with,
     seeds, sites,
@@ -115,9 +117,11 @@ impl Site {
 }
 
 /// FOLD-O4: leaves out the implied markers, which have bit 62, and the numbers and places of entries that no put has written.
+/// Locks stay in their cluster.
 fn without_inodes(mut versions: Vec<(String, v1::ObjectInfo)>) -> Vec<(String, v1::ObjectInfo)> {
     versions.retain(|(_, info)| info.version >> 62 == 0);
     for (_, info) in &mut versions {
+        info.lock = None;
         if info.details.is_empty() && !info.is_delete_marker {
             info.version = 0;
         }
