@@ -14,7 +14,7 @@ use crate::owner::user_name;
 use cause::{Diagnose, LastLook, Stop};
 use dfs_env::given::text_variable;
 use dfs_env::{Env, hex};
-use dfs_fs::FsConfig;
+use dfs_fs::{Fs, FsConfig};
 use dfs_rpc::connector::NodeConnector;
 use dfs_rpc::roles::Connector;
 use profile::{Profile, Profiles, SEQUENCER_DEFAULT};
@@ -53,6 +53,8 @@ struct Open {
     clusters: tokio::sync::Mutex<BTreeMap<Option<String>, Cluster>>,
     /// The connections to them, one for each profile. They are kept here after the cluster was closed.
     connectors: Mutex<Vec<Arc<NodeConnector>>>,
+    /// Further clients of these clusters, with other names than that of the user.
+    named_clients: Mutex<Vec<Fs>>,
     last_look: LastLook,
 }
 
@@ -164,9 +166,12 @@ impl Connections {
 
     /// Returns the cluster of the profile, or of the one in use. Connects only once.
     pub async fn cluster_of(&self, profile: Option<&str>) -> Outcome<Cluster> {
-        let cluster = self.open_once(self.named(profile)?).await?;
-        self.check_replaced(profile, &cluster.connector).await?;
-        Ok(cluster)
+        let opened = async {
+            let cluster = self.open_once(self.named(profile)?).await?;
+            self.check_replaced(profile, &cluster.connector).await?;
+            Ok(cluster)
+        };
+        opened.await.map_err(Failure::of_all_paths)
     }
 
     async fn open_once(&self, key: Option<String>) -> Outcome<Cluster> {
@@ -216,6 +221,18 @@ impl Connections {
     pub async fn cluster_at(&self, profile: &Profile) -> Outcome<Cluster> {
         let connector = self.reach(profile).await?;
         remote::connect(&self.env, profile, connector, self.config(profile)).await
+    }
+
+    /// Returns another client of a cluster, whose records have this name unless the user has signed in.
+    pub async fn client_named(&self, cluster: &Cluster, actor: &str) -> Outcome<Fs> {
+        let config = FsConfig {
+            actor: actor.to_owned(),
+            ..self.config(&Profile::default())
+        };
+        let connecting = Fs::connect(self.env.clone(), cluster.connector.clone(), config);
+        let fs = Box::pin(connecting).await?;
+        locked(&self.open.named_clients).push(fs.clone());
+        Ok(fs)
     }
 
     /// Returns a connection to the sequencers of the cluster, even if nothing else in it answers.
@@ -276,7 +293,12 @@ impl Connections {
     pub(crate) fn held_up(&self) -> Option<String> {
         let clusters = self.open.clusters.try_lock().ok()?; // else a line of the batch is connecting
         let refusal = clusters.values().find_map(|cluster| cluster.fs.held_up());
-        refusal.map(|refusal| refusal.to_string())
+        let of_named = || {
+            locked(&self.open.named_clients)
+                .iter()
+                .find_map(Fs::held_up)
+        };
+        refusal.or_else(of_named).map(|refusal| refusal.to_string())
     }
 
     /// Asks the clusters that have answered for a problem that stops them.
@@ -331,8 +353,10 @@ impl Connections {
             return;
         }
         let clusters = std::mem::take(&mut *self.open.clusters.lock().await);
-        for cluster in clusters.into_values() {
-            if let Err(refusal) = cluster.fs.close().await {
+        let mut clients = std::mem::take(&mut *locked(&self.open.named_clients));
+        clients.extend(clusters.into_values().map(|cluster| cluster.fs));
+        for fs in clients {
+            if let Err(refusal) = fs.close().await {
                 tracing::debug!(%refusal, "the session ends with its lease");
             }
         }

@@ -22,6 +22,8 @@ pub struct Failure {
     pub silent: bool,
     /// Another cluster has failed, so no problem of the cluster in use explains it.
     pub is_of_peer: bool,
+    /// The profile, the cluster or the branch of an address cannot be used. This is printed once, and not for each path.
+    pub is_of_all_paths: bool,
 }
 
 pub type Outcome<T = ()> = Result<T, Failure>;
@@ -41,6 +43,7 @@ impl Failure {
             lsn: 0,
             silent: false,
             is_of_peer: false,
+            is_of_all_paths: false,
         }
     }
 
@@ -103,6 +106,13 @@ impl Failure {
         )
     }
 
+    pub(crate) fn of_all_paths(self) -> Failure {
+        Failure {
+            is_of_all_paths: true,
+            ..self
+        }
+    }
+
     /// Turns a refusal that only names an object into a sentence: `cannot list /a`.
     pub(crate) fn while_doing(mut self, doing: &str) -> Failure {
         if self.what.starts_with('/') {
@@ -162,6 +172,7 @@ impl From<Refusal> for Failure {
             lsn: said.lsn,
             silent: false,
             is_of_peer: false,
+            is_of_all_paths: false,
         }
     }
 }

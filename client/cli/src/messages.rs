@@ -36,6 +36,8 @@ pub struct Messages {
     has_advised: AtomicBool,
     /// The branches of all addresses so far; `None` for the main tree.
     branches: Mutex<BTreeSet<Option<String>>>,
+    /// The messages that are not repeated. They are about profiles and branches, so the arguments limit their number.
+    printed_once: Mutex<BTreeSet<String>>,
 }
 
 impl Messages {
@@ -52,6 +54,7 @@ impl Messages {
             is_wait_explained: AtomicBool::new(false),
             has_advised: AtomicBool::new(false),
             branches: Mutex::default(),
+            printed_once: Mutex::default(),
         }
     }
 
@@ -78,6 +81,11 @@ impl Messages {
         say(text);
     }
 
+    /// Returns false if this message was passed before, so that a command with many paths prints it once.
+    pub fn is_first_time(&self, text: &str) -> bool {
+        locked(&self.printed_once).insert(text.to_owned())
+    }
+
     /// Notes that the standard output has advice. The command then ends with the flag for its cluster, as after a note.
     pub fn advised_in_output(&self) {
         self.has_advised.fetch_or(!self.is_quiet, Ordering::Relaxed);
@@ -90,7 +98,8 @@ impl Messages {
 
     /// Prints a failure. [`crate::Call::failed`] also names its cluster, and counts it for the exit code.
     pub fn failure(&self, failure: &Failure) {
-        if failure.silent {
+        let is_repeated = || !self.is_first_time(&failure.lines(""));
+        if failure.silent || (failure.is_of_all_paths && is_repeated()) {
             return;
         }
         let mut failure = failure.clone().while_doing(*locked(&self.verb));

@@ -96,6 +96,8 @@ struct Complaint {
     usage: bool,
     /// There is no such file.
     absent: bool,
+    /// As in [`Failure`].
+    is_of_all_paths: bool,
 }
 
 impl Complaint {
@@ -104,6 +106,7 @@ impl Complaint {
             line,
             usage: false,
             absent: false,
+            is_of_all_paths: false,
         }
     }
 
@@ -140,7 +143,10 @@ impl From<Failure> for Complaint {
     fn from(failure: Failure) -> Complaint {
         match failure.silent {
             true => Complaint::of(String::new()),
-            false => Complaint::of(format!("{}: {}", failure.what, failure.why)),
+            false => Complaint {
+                is_of_all_paths: failure.is_of_all_paths,
+                ..Complaint::of(format!("{}: {}", failure.what, failure.why))
+            },
         }
     }
 }
@@ -268,7 +274,8 @@ fn check_no_global_flag(words: &[OsString]) -> Outcome {
 }
 
 fn complain(call: &Call, name: &str, complaint: &Complaint) {
-    if complaint.line.is_empty() {
+    let is_repeated = || !call.messages.is_first_time(&complaint.line);
+    if complaint.line.is_empty() || (complaint.is_of_all_paths && is_repeated()) {
         return;
     }
     let line = quote::one_line(&complaint.line);
