@@ -13,6 +13,7 @@
 //! - [`address`], [`moment`], `calendar`: `[profile:][branch:]/path[@when]`
 //! - `resolve.rs`: finds the [`place`] of an address; `expand.rs`, `glob.rs`: expand patterns in addresses; `walk.rs`:
 //!   reads directories page by page
+//! - `future.rs`: refuses a moment that the source of a mirror has not reached
 //! - `waiting.rs`: says what a command is waiting for; `trace.rs`: hands its trace to the cluster
 //! - `owner.rs`: names of users and groups; `disks.rs`: space on the disks of log units; [`pins`]: shows and
 //!   deletes named pins; [`mounts`]: finds the mounts of this machine, and asks their keepers
@@ -40,6 +41,7 @@ pub mod exit;
 mod expand;
 pub mod failure;
 pub mod figures;
+mod future;
 pub mod glob;
 pub mod json;
 pub mod messages;
@@ -63,6 +65,7 @@ mod yaml;
 
 pub use calendar::format as format_time;
 pub use call::Call;
+pub use connections::advice::note_of_flags;
 pub use connections::answering::{Answering, answering};
 pub use connections::cause::{Diagnose, Stop};
 pub use connections::credentials::{CredentialFlags, Hidden};

@@ -32,9 +32,9 @@ impl Call {
         let mut at = dfs_fs::Address::new(&typed.path)?;
         let moment = typed.moment.or(self.options.at).unwrap_or(Moment::Head);
         let cluster = self.connections.cluster_of(profile.as_deref()).await;
-        let fs = cluster
-            .inspect_err(|_| self.note_no_profile(&typed, branch))?
-            .fs;
+        let cluster = cluster.inspect_err(|_| self.note_no_profile(&typed, branch))?;
+        Box::pin(cluster.refuse_future_of_source(moment)).await?;
+        let fs = cluster.fs;
         let profile = self.connections.named(profile.as_deref())?;
         if let Some(name) = branch {
             let tree = Box::pin(tree_of(&fs, &typed, name)).await?;
@@ -84,8 +84,27 @@ impl Call {
     /// For a dry run that sends no change, and so is not refused by a mirror.
     pub async fn warn_if_mirror(&self, fs: &Fs) {
         if fs.is_known_mirror().await {
-            let warning = "warning: without --dry-run, the cluster refuses this command, because it is a mirror";
-            self.messages.warning(warning);
+            self.warn_of_mirror("the cluster");
+        }
+    }
+
+    /// Does the same for one of many changes, without asking its cluster each time.
+    pub async fn warn_if_in_mirror(&self, place: &ResolvedAddress) {
+        let cluster = Box::pin(self.connections.cluster_of(place.profile.as_deref())).await;
+        if let Ok(cluster) = cluster
+            && cluster.is_mirror().await
+        {
+            self.warn_of_mirror("the cluster");
+        }
+    }
+
+    /// Prints the warning of [`Call::warn_if_mirror`] once. `cluster` is its subject, such as `the other cluster`.
+    pub fn warn_of_mirror(&self, cluster: &str) {
+        let warning = format!(
+            "warning: without --dry-run, {cluster} refuses this command, because it is a mirror"
+        );
+        if self.messages.is_first_time(&warning) {
+            self.messages.warning(&warning);
         }
     }
 
@@ -124,9 +143,12 @@ impl Call {
     /// A mistyped profile leads to the cluster in use. Its failure must not seem to be that of the intended one.
     fn note_no_profile(&self, typed: &Address, branch: Option<&str>) {
         if let Some(name) = branch.filter(|_| typed.prefixes.len() == 1) {
-            self.messages.note(&format!(
+            let note = format!(
                 "there is no profile `{name}`, so the cluster in use was asked for a branch of this name"
-            ));
+            );
+            if self.messages.is_first_time(&note) {
+                self.messages.note(&note);
+            }
         }
     }
 
@@ -134,11 +156,10 @@ impl Call {
     /// single prefix is the profile of that name if there is one.
     fn prefixes_of<'a>(&self, typed: &'a Address) -> Outcome<(Option<String>, Option<&'a str>)> {
         let default = self.connections.profile_in_use();
+        let exists = |name: &str| profile::exists(name).map_err(Failure::of_all_paths);
         let (profile, tree) = match typed.prefixes.as_slice() {
             [] => (default, None),
-            [name] if name != MAIN_TREE_NAME && profile::exists(name)? => {
-                (Some(name.as_str()), None)
-            }
+            [name] if name != MAIN_TREE_NAME && exists(name)? => (Some(name.as_str()), None),
             [tree] => (default, Some(tree.as_str())),
             [profile, tree, ..] => (Some(profile.as_str()), Some(tree.as_str())),
         };
@@ -164,7 +185,7 @@ async fn tree_of(fs: &Fs, typed: &Address, name: &str) -> Outcome<u64> {
     let what = format!("no profile or branch `{name}`");
     let why = "the name before the `:` of an address is one of these";
     let advice = "dfsctl profile list and dfsctl branch list show them";
-    Err(Failure::new(Exit::NotFound, what, why, advice))
+    Err(Failure::new(Exit::NotFound, what, why, advice).of_all_paths())
 }
 
 fn parse(argument: &OsStr) -> Outcome<Address> {

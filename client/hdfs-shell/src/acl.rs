@@ -97,7 +97,13 @@ pub(super) async fn set(call: &Call, mut words: Words) -> ShellResult {
             let set = path.place.fs.set_acl(&path.place.at, wanted).await;
             set.map(drop).map_err(path.refused())
         };
-        action::carry_out(call, format!("changed the ACL of {}", path.shown), set).await
+        action::carry_out(
+            call,
+            &path.place,
+            format!("changed the ACL of {}", path.shown),
+            set,
+        )
+        .await
     };
     resolve::each(call, "setfacl", &paths, |path| {
         resolve::below(call, "setfacl", path, recursive, set)

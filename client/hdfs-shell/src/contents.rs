@@ -174,7 +174,7 @@ pub(super) async fn put_one(
                 let written = fs.write(&to.place.at, bytes, options).await;
                 written.map(drop).map_err(to.refused())
             };
-            return action::carry_out(call, format!("put {}", to.shown), write).await;
+            return action::carry_out(call, &to.place, format!("put {}", to.shown), write).await;
         }
     };
     let found = std::fs::metadata(&named).map_err(|e| not_there(source, &e))?;
@@ -311,7 +311,7 @@ pub(super) async fn getmerge(call: &Call, mut words: Words) -> ShellResult {
         skips_empty: has("skip-empty-file"),
     };
     let merge = merge(call, &found, &target, options);
-    action::carry_out(call, merged, merge).await
+    action::carry_out_locally(call, merged, merge).await
 }
 
 struct MergeOptions {
@@ -377,7 +377,7 @@ pub(super) async fn append(call: &Call, mut words: Words) -> ShellResult {
             done.map(drop).map_err(target.refused())
         };
         let appended = format!("appended {} to {}", local.shown(), target.shown);
-        action::carry_out(call, appended, append).await?;
+        action::carry_out(call, &target.place, appended, append).await?;
     }
     Ok(())
 }

@@ -78,11 +78,15 @@ pub(super) async fn copy_into(
     is_directory: bool,
     flags: CopyFlags,
 ) -> ShellResult {
-    let copy = action::carry_out(
-        call,
-        transfer.done(),
-        transfer.copy(call, name, is_directory, flags),
-    );
+    let copy = async {
+        let copying = Box::pin(transfer.copy(call, name, is_directory, flags));
+        match &transfer {
+            Transfer::Get(..) => action::carry_out_locally(call, transfer.done(), copying).await,
+            Transfer::Put(_, to) | Transfer::Copy(_, to) => {
+                action::carry_out(call, &to.place, transfer.done(), copying).await
+            }
+        }
+    };
     match transfer.target_is_directory().await? {
         None => return copy.await,
         Some(true) if is_directory => {}

@@ -21,6 +21,7 @@ pub(crate) async fn run(call: &Call, words: Words) -> ShellResult {
         "get" => {}
         "wait" => drop(fs.wait_for_safe_mode().await.map_err(refused)?),
         "enter" | "leave" if call.options.dry_run => {
+            call.warn_if_mirror(&fs).await;
             return print(call, &format!("would have done: safemode {what}"));
         }
         "enter" | "leave" => drop(fs.set_safe_mode(what == "enter").await.map_err(refused)?),

@@ -23,7 +23,7 @@ pub(super) async fn remove(call: &Call, from: PathBuf, to: &Path) -> ShellResult
             false => remove_tree(call, &from, to).await,
         }
     };
-    action::carry_out(call, format!("removed {shown} from this machine"), remove).await
+    action::carry_out_locally(call, format!("removed {shown} from this machine"), remove).await
 }
 
 /// Removes a directory. The error names only the first file that stays.

@@ -44,7 +44,7 @@ async fn make(call: &Call, path: &Path, parents: bool) -> ShellResult {
                 let made = path.place.fs.mkdir(&path.place.at, None, parents).await;
                 made.map(drop).map_err(path.refused())
             };
-            action::carry_out(call, format!("made {}", path.shown), made).await
+            action::carry_out(call, &path.place, format!("made {}", path.shown), made).await
         }
     }
 }
@@ -109,7 +109,7 @@ async fn remove(call: &Call, path: &Path, removal: Removal) -> ShellResult {
         removed.map_err(path.refused())?;
         print(call, &format!("Deleted {}", path.shown))
     };
-    let removing = action::carry_out(call, format!("removed {}", path.shown), remove);
+    let removing = action::carry_out(call, &path.place, format!("removed {}", path.shown), remove);
     warn_after(call, &path.place, is_directory, Box::pin(removing)).await
 }
 
@@ -147,7 +147,8 @@ pub(super) async fn rmdir(call: &Call, mut words: Words) -> ShellResult {
             let removed = path.place.fs.remove(&path.place.at, false).await;
             removed.map(drop).map_err(path.refused())
         };
-        let removing = action::carry_out(call, format!("removed {}", path.shown), remove);
+        let removing =
+            action::carry_out(call, &path.place, format!("removed {}", path.shown), remove);
         warn_after(call, &path.place, true, Box::pin(removing)).await
     })
     .await
@@ -229,7 +230,7 @@ pub(super) async fn mv(call: &Call, mut words: Words) -> ShellResult {
             moved.map(drop).map_err(to.refused())
         };
         let moved = format!("moved {} to {}", from.shown, to.shown);
-        let moving = action::carry_out(call, moved, rename);
+        let moving = action::carry_out(call, &from.place, moved, rename);
         warn_after(call, &from.place, is_directory, Box::pin(moving)).await
     })
     .await
@@ -311,7 +312,13 @@ pub(super) async fn truncate(call: &Call, mut words: Words) -> ShellResult {
             cut.map_err(path.refused())?;
             print(call, &format!("Truncated {shown} to length: {length}"))
         };
-        action::carry_out(call, format!("truncated {shown} to length: {length}"), cut).await
+        action::carry_out(
+            call,
+            &path.place,
+            format!("truncated {shown} to length: {length}"),
+            cut,
+        )
+        .await
     })
     .await
 }
@@ -383,7 +390,7 @@ pub(super) async fn change(call: &Call, name: &str, mut words: Words) -> ShellRe
             Ok(())
         };
         let changed = format!("changed the {} of {}{also}", change.what(), path.shown);
-        action::carry_out(call, changed, set).await
+        action::carry_out(call, &path.place, changed, set).await
     })
     .await
 }

@@ -44,7 +44,13 @@ pub(super) async fn change(call: &Call, mut words: Words) -> ShellResult {
             let done = Box::pin(path.place.fs.set_quota(&path.place.at, quota)).await;
             done.map(drop).map_err(path.refused())
         };
-        carry_out(call, format!("set the quota of {}", path.shown), set).await
+        carry_out(
+            call,
+            &path.place,
+            format!("set the quota of {}", path.shown),
+            set,
+        )
+        .await
     })
     .await
 }

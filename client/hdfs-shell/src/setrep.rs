@@ -40,7 +40,8 @@ async fn one(call: &Call, path: &Path, redundancy: &Redundancy, waits: bool) -> 
         let set = fs.convert(at, redundancy, true).await;
         Ok(set.map_err(path.refused())?.lsn)
     };
-    let lsn = action::carry_out(call, format!("set {copies} for {shown}"), set).await?;
+    let lsn =
+        action::carry_out(call, &path.place, format!("set {copies} for {shown}"), set).await?;
     if lsn == 0 {
         return Ok(());
     }

@@ -69,7 +69,7 @@ async fn touch_one(call: &Call, path: &Path, times: Times, create: bool) -> Shel
                 ..AttrChange::default()
             };
             let set = async { fs.set_attr(at, change).await.map_err(path.refused()) };
-            action::carry_out(call, format!("touched {shown}"), set).await?;
+            action::carry_out(call, &path.place, format!("touched {shown}"), set).await?;
             Ok(())
         }
         (None, _) if !create => Ok(()),
@@ -88,7 +88,7 @@ async fn touch_one(call: &Call, path: &Path, times: Times, create: bool) -> Shel
                     made => made.map(drop).map_err(path.refused()),
                 }
             };
-            action::carry_out(call, format!("made {shown}"), make).await?;
+            action::carry_out(call, &path.place, format!("made {shown}"), make).await?;
             Ok(())
         }
     }

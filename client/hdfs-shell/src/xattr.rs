@@ -141,7 +141,7 @@ pub(super) async fn set(call: &Call, mut words: Words) -> ShellResult {
             }
         };
         let changed = format!("changed the attributes of {}", path.shown);
-        action::carry_out(call, changed, set).await
+        action::carry_out(call, &path.place, changed, set).await
     })
     .await
 }

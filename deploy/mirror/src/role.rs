@@ -133,6 +133,7 @@ impl Materializer for MirrorRole {
             role: dfs_wire::mirror::ROLE.into(),
             applied_lsn: report.lsn,
             durable_lsn: report.lsn,
+            digest: self.hub.digest_at(report.lsn).unwrap_or(0),
             log_time_us: report.log_time_us,
             floor_lsn: floor.map_or(0, |it| it.lsn),
             floor_log_time_us: floor.map_or(0, |it| it.log_time_us),

@@ -57,7 +57,7 @@ impl Connections {
     pub(crate) fn note_of_cluster(&self) -> Option<String> {
         match self.asked()? {
             Asked::One(flags) if self.has_peer.load(Ordering::Relaxed) => Some(with_peer(&flags)),
-            Asked::One(flags) => Some(format!("add {flags} to the commands for this cluster")),
+            Asked::One(flags) => Some(note_of_flags(&flags)),
             Asked::Several(_) => None,
         }
     }
@@ -83,6 +83,11 @@ impl Connections {
         current.as_deref() == Some(profile)
             && text_variable("DFSCTL_PROFILE").is_none_or(|it| it == profile)
     }
+}
+
+/// Returns the line that follows advice whose commands need these flags to reach their cluster.
+pub fn note_of_flags(flags: &str) -> String {
+    format!("add {flags} to the commands for this cluster")
 }
 
 fn with_peer(flags: &str) -> String {

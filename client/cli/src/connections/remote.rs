@@ -1,6 +1,7 @@
 //! Connects to the cluster of a profile over TCP, and checks its identity.
 use super::profile::Profile;
 use crate::failure::{Failure, Outcome};
+use crate::moment::Moment;
 use bytes::Bytes;
 use dfs_env::{Env, hex};
 use dfs_fs::{Code, Consistency, Fs, FsConfig, Refusal};
@@ -10,6 +11,7 @@ use dfs_rpc::roles::{Connector, Sequencer};
 use dfs_rpc::serve::SharedRoles;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::OnceCell;
 
 pub use dfs_wire::branches::MAIN_TREE_NAME;
 
@@ -23,12 +25,19 @@ pub struct Cluster {
     pub fs: Fs,
     pub connector: Arc<NodeConnector>,
     env: Env,
+    is_mirror: Arc<OnceCell<bool>>,
 }
 
 impl Cluster {
     pub async fn id(&self) -> Result<Bytes, Refusal> {
         let status = self.connector.sequencer().await?.status().await?;
         Ok(status.cluster_id)
+    }
+
+    /// Returns [`Fs::is_known_mirror`], and asks only once.
+    pub(crate) async fn is_mirror(&self) -> bool {
+        let ask = || Box::pin(self.fs.is_known_mirror());
+        *self.is_mirror.get_or_init(ask).await
     }
 
     /// Returns the log of the cluster, for commands that read records instead of files.
@@ -47,16 +56,22 @@ pub async fn connect(
     config: FsConfig,
 ) -> Outcome<Cluster> {
     let explained = |refusal| hint(Failure::from(refusal), profile);
-    if let Consistency::AtLeast(lsn) = config.consistency {
+    let consistency = config.consistency;
+    if let Consistency::AtLeast(lsn) = consistency {
         refuse_future(&*connector.sequencer().await.map_err(explained)?, lsn).await?;
     }
     let fs = Fs::connect(env.clone(), connector.clone(), config);
     let fs = fs.await.map_err(explained)?;
-    Ok(Cluster {
+    let cluster = Cluster {
         fs,
         connector,
         env: env.clone(),
-    })
+        is_mirror: Arc::default(),
+    };
+    if let Consistency::AtLeast(lsn) = consistency {
+        Box::pin(cluster.refuse_future_of_source(Moment::Lsn(lsn))).await?;
+    }
+    Ok(cluster)
 }
 
 /// Returns a connector with the certificates and credentials of a profile. It has not called any process yet.

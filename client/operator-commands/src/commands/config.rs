@@ -80,10 +80,11 @@ fn named(name: &str, elsewhere: Elsewhere) -> Outcome<&'static Setting> {
 
 /// Returns the client, and the moment that `--at` names. A setting has no address.
 async fn seen_by(call: &Call) -> Outcome<(Fs, When)> {
-    let fs = call.connections.cluster().await?.fs;
+    let cluster = call.connections.cluster().await?;
     let moment = call.options.at.unwrap_or(Moment::Head);
-    let when = lsn_at(&fs, moment, "the settings").await?;
-    Ok((fs, when))
+    Box::pin(cluster.refuse_future_of_source(moment)).await?;
+    let when = lsn_at(&cluster.fs, moment, "the settings").await?;
+    Ok((cluster.fs, when))
 }
 
 /// Makes all changes in one record.

@@ -313,8 +313,18 @@ async fn list_leases(call: &Call, fs: &Fs) -> Outcome {
     let (all, lsn) = (&seen.value, seen.lsn);
     let columns = vec![Column::text("PATH"), Column::text("STATE")];
     let mut list = call.output.list("LeaseList", columns);
-    for lease in all.map.iter().flat_map(|map| &map.read_leases) {
-        let (name, state) = (escape(&lease.path), lease.state_word());
+    let leases = Vec::from_iter(all.map.iter().flat_map(|map| &map.read_leases));
+    let is_mirror = !leases.is_empty() && fs.is_known_mirror().await;
+    if is_mirror {
+        let note = "a mirror uses no leases; these are the ones of its source";
+        call.messages.note(note);
+    }
+    for lease in leases {
+        let name = escape(&lease.path);
+        let state = match is_mirror {
+            true => "unused",
+            false => lease.state_word(),
+        };
         let mut json = json!({ "state": state });
         put_bytes(&mut json, "path", &[&b"/"[..], &lease.path[..]].concat());
         let cells = vec![quote::shown(&name), state.to_owned()];

@@ -511,3 +511,17 @@ fn an_error_names_the_branch_of_its_addresses() {
         );
     }
 }
+
+#[test]
+fn a_wrong_profile_is_one_error_for_all_paths() {
+    let system = System::up();
+    for verb in ["ls", "cat", "stat", "du", "rm", "mkdir", "chmod 600"] {
+        system.refused(3, format!("--profile no {verb} /a /b* /c").split(' '));
+        system.refused(3, format!("{verb} no:/a no:/b").split(' '));
+    }
+    let hdfs = system.run("--profile no hdfs dfs -ls /a /b".split(' '));
+    assert_eq!((hdfs.code, hdfs.stderr.matches("ls: ").count()), (1, 1));
+    // Paths in other clusters still count, and each has its own error.
+    let said = system.run("--profile no cat /a dev:/a dev:/b /b".split(' '));
+    assert_eq!(said.stderr.matches("error: ").count(), 3, "{said:?}");
+}

@@ -61,8 +61,8 @@ impl Operator {
         Ok((Operator { used, saved, name }, members))
     }
 
-    pub(super) fn has_credentials(&self) -> bool {
-        self.saved.signs_in_with().is_some()
+    pub(super) fn needs_key(&self, member: &v1::CertificateState) -> bool {
+        self.saved.signs_in_with().is_none() && !member.caller_has_signed_in
     }
 
     /// While security is off, nobody checks the key of the profile. It may have been deleted, or have expired.
@@ -192,6 +192,7 @@ pub(super) async fn recover(call: &Call, user: &str, flags: OperatorFlags) -> Ou
     };
     let dry_run = call.options.dry_run;
     let (lsn, line) = if dry_run {
+        members.warn_if_mirror(call);
         (0, format!("{user} would get a new access key"))
     } else {
         operator.trust(call, &member.state)?;

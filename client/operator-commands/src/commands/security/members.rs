@@ -46,6 +46,13 @@ async fn ask(connector: &NodeConnector, member: &v1::Member) -> Result<Member, R
 }
 
 impl Members {
+    /// For the dry run of a change of users or of the mode.
+    pub(super) fn warn_if_mirror(&self, call: &Call) {
+        if self.status.members.as_ref().is_some_and(|it| it.is_mirror) {
+            call.warn_of_mirror("the cluster");
+        }
+    }
+
     pub(in crate::commands) async fn of(call: &Call) -> Outcome<Members> {
         let connector = call.connections.connector().await?;
         Members::behind(&connector).await

@@ -24,6 +24,11 @@ pub(super) async fn run(call: &Call, user: &str, flags: OperatorFlags) -> Outcom
     members.all_answer(WHAT)?;
     let founder = founder(&members)?;
     if call.options.dry_run {
+        // Otherwise it only enrols members, which a mirror allows.
+        let newest = members.newest()?;
+        if newest.security() == Security::Off || operator.needs_key(newest) {
+            members.warn_if_mirror(call);
+        }
         let lacking = members.answered.iter().filter(|it| !it.state.has_secret);
         let count = lacking.count();
         let line = format!("security would be turned on; members to enrol: {count}");
@@ -40,7 +45,7 @@ pub(super) async fn run(call: &Call, user: &str, flags: OperatorFlags) -> Outcom
     if members.newest()?.security() == Security::Off {
         Box::pin(operator.forget_ended_key(call)).await?;
     }
-    let needs_key = !operator.has_credentials() && !members.newest()?.caller_has_signed_in;
+    let needs_key = operator.needs_key(members.newest()?);
     let fs = operator.open(call).await?;
     let user = needs_key.then_some(user);
     let done = Box::pin(admit(call, &fs, &mut operator, user)).await;

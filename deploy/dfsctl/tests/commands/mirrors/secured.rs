@@ -48,6 +48,8 @@ fn a_mirror_of_a_secured_source_is_only_for_administrators() {
     }
     let said = west.refused(11, "gateway s3 --listen 127.0.0.1:0".split(' '));
     assert!(said.contains("cannot check the keys"), "{said}");
+    let tried = west.run("security recover admin --dir dev --dry-run".split(' '));
+    assert!(tried.stderr.contains("it is a mirror"), "{tried:?}");
     ok(&west, "log verify");
     assert!(ok(&west, "audit --refused --by bob").contains("read a mirror"));
 
