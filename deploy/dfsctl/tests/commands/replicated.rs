@@ -661,3 +661,19 @@ fn an_undo_that_replaces_a_directory_by_a_file_is_sent() {
     assert_eq!(ok(&other, "ls /demo"), "name\n");
     assert_eq!(ok(&other, "cat /demo/name"), "file");
 }
+
+#[test]
+fn the_history_names_the_stream_and_not_the_user_who_runs_it() {
+    let (system, _other) = two_systems();
+    system.steps("touch /demo/here; touch other:/demo/there");
+    system.steps("repl create stream demo /demo other:/demo --two-way --paused");
+    system.steps("repl run demo --until-idle");
+    for (path, by) in [
+        ("/demo/here", "tester"),
+        ("other:/demo/here", "stream"),
+        ("/demo/there", "stream"),
+    ] {
+        let versions = system.json(&format!("history {path}"));
+        assert_eq!(versions["items"][0]["by"], by, "{path}");
+    }
+}

@@ -197,15 +197,27 @@ async fn other_cluster(call: &Call, profile: &str) -> Outcome<Cluster> {
 }
 
 pub(super) async fn run(call: &Call, args: RunArgs) -> Outcome {
-    let (fs, id) = (pins::client(call).await?, PinId::of_stream(&args.name));
-    let stored = settings(&fs, &args.name).await?.peer_profile;
-    let peer = peer(call, args.peer.as_deref().unwrap_or(&stored)).await?;
+    let own = call.connections.cluster().await?;
+    let stored = settings(&own.fs, &args.name).await?.peer_profile;
+    let other = other_cluster(call, args.peer.as_deref().unwrap_or(&stored)).await?;
     if call.options.dry_run {
+        if other.fs.is_known_mirror().await {
+            call.warn_of_mirror("the other cluster");
+        }
+        let id = PinId::of_stream(&args.name);
         call.messages.note(&format!("would run {id}"));
         return Ok(());
     }
-    let options = StreamOptions::default();
-    let mut stream = Box::pin(Stream::open(&fs, &args.name, &peer, &options)).await?;
+    // The user who runs it has not made these changes.
+    let fs = call.connections.client_named(&own, Stream::ACTOR).await?;
+    let peer = call.connections.client_named(&other, Stream::ACTOR).await?;
+    let fs = fs.with_if_lsn(call.options.if_lsn);
+    Box::pin(send(call, &args, &fs, &peer)).await
+}
+
+async fn send(call: &Call, args: &RunArgs, fs: &Fs, peer: &Fs) -> Outcome {
+    let (id, options) = (PinId::of_stream(&args.name), StreamOptions::default());
+    let mut stream = Box::pin(Stream::open(fs, &args.name, peer, &options)).await?;
     call.messages.note(&format!("running {id}"));
     let (mut changes, mut conflicts) = (0, 0);
     loop {

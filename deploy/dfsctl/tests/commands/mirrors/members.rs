@@ -106,14 +106,23 @@ fn a_mirror_explains_the_lsns_and_the_history_of_its_source() {
         "safemode enter",
         "backup create archive",
         "log snapshot",
+        "security on",
+        "hdfs dfs -put local /new",
+        "hdfs dfs -mkdir /a /b",
+        "hdfs dfs -rm /first",
+        "hdfs dfs -cp /first /second",
+        "hdfs dfsadmin -safemode enter",
+        "hdfs dfsadmin -setQuota 5 /0",
     ] {
         let said = |system: &System| {
             system.write("local/file", "text");
-            system.run(format!("{change} --dry-run").split(' ')).stderr
+            system.run(format!("--dry-run {change}").split(' ')).stderr
         };
-        let warns = [&source, &mirror].map(|it| said(it).contains("it is a mirror"));
-        assert_eq!(warns, [false, true], "{change}");
+        let warns = [&source, &mirror].map(|it| said(it).matches("it is a mirror").count());
+        assert_eq!(warns, [0, 1], "{change}");
     }
+    let read = mirror.run("--dry-run hdfs dfs -get /first got".split(' '));
+    assert_eq!((read.code, read.stderr.as_str()), (0, ""));
 
     source.steps("gc run --keep 0s");
     let floor = until("had both clusters the same floor", || {
@@ -123,4 +132,54 @@ fn a_mirror_explains_the_lsns_and_the_history_of_its_source() {
     });
     let old = ok(&mirror, &format!("why {}", floor - 1));
     assert!(old.contains("can no longer be read"), "{old}");
+}
+
+#[test]
+fn a_mirror_shows_the_digest_the_leases_and_the_future_of_its_source() {
+    let (source, mirror) = pair();
+    follows(&mirror, lsn(&source.steps("mkdir /d; shard lease /d")));
+    until("had both clusters the same digest", || {
+        let [own, mirrored] = [&source, &mirror].map(|system| {
+            let status = system.json_with_any_code("status");
+            let digest = status["materializers"][0]["status"]["digest"].as_str();
+            digest.expect("a digest").to_owned()
+        });
+        (own == mirrored).then_some(())
+    });
+    assert_eq!(mirror.json("shard lease")["items"][0]["state"], "unused");
+
+    for line in [
+        "ls /@1000000",
+        "cat /first --at 1000000",
+        "ls /@2099-01-01T00:00:00Z",
+        "ls / --consistency at-least:1000000",
+        "config get --at 1000000",
+    ] {
+        source.refused(2, line.split(' '));
+        // On a busy machine, the mirror may lag too much to know it.
+        until("was the future refused", || {
+            let ended = mirror.run(line.split(' ').chain(["--timeout", "4s"]));
+            (ended.code == 2 && ended.stderr.contains("in the future")).then_some(())
+        });
+    }
+    // This has not arrived yet, but is not in the future.
+    let paused = mirror.paused();
+    let last = lsn(&source.steps("mkdir /late"));
+    drop(paused);
+    mirror.steps(&format!("stat /late@{last}"));
+}
+
+#[test]
+fn the_dry_run_of_a_stream_warns_if_its_peer_is_a_mirror() {
+    let ((source, mirror), target) = (pair(), System::up());
+    source.steps(&format!("profile add other {}", address(&target)));
+    target.steps("mkdir /d");
+    let created = source.steps("mkdir /d; repl create stream s /d other:/d --paused");
+    follows(&mirror, lsn(&created));
+    target.steps(&format!("profile add west {}", address(&mirror)));
+    let run = "repl run s --dry-run";
+    assert!(!source.run(run.split(' ')).stderr.contains("mirror"));
+    mirror.refused(11, run.split(' '));
+    let said = target.run(run.split(' ').chain(["--peer", "west"])).stderr;
+    assert!(said.contains("the other cluster refuses"), "{said}");
 }
