@@ -21,7 +21,7 @@ pub(crate) struct Archive {
     pub(crate) envelope: Envelope,
     /// The id of the lineage that new files carry.
     pub(crate) lineage: u64,
-    cluster_id: Bytes,
+    pub(crate) cluster_id: Bytes,
 }
 
 /// The message of a file, and its hash for the chain.

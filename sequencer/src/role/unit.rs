@@ -95,7 +95,7 @@ fn admit(seen: &Seen, hello: &v1::UnitHello) -> Result<(), Refusal> {
     if unit.removed && unit.nonce == hello.nonce {
         let id = hello.unit_id;
         let why = format!(
-            "it was removed from the cluster; `dfsctl node restore unit/{id}` brings it back with its data"
+            "it was removed from the cluster; with the profile of that cluster, `dfsctl node restore unit/{id}` brings it back with its data"
         );
         let advice = "Keep its directory; if the unit must not come back, start its process without this directory";
         return Err(Refusal::new(Code::Mismatch, what, why).advice(advice));

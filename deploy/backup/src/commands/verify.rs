@@ -1,5 +1,7 @@
 //! `dfsctl backup verify`: replays backups, and reads and compares every file.
+use dfs_cli::profile::{self, Profiles};
 use dfs_cli::{Call, Exit, Failure, Outcome, figures, quote};
+use dfs_env::hex;
 use serde_json::{Value, json};
 
 use super::{Location, Work};
@@ -54,7 +56,9 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
             "dfsctl status will not show this verification: {refusal}"
         ));
     }
-    report(call, &target, &verified)
+    report(call, &target, &verified)?;
+    advise(call, &target, &verified, &hex::encode(&archive.cluster_id));
+    Ok(())
 }
 
 fn report(call: &Call, target: &str, verified: &Verified) -> Outcome {
@@ -94,7 +98,25 @@ fn report(call: &Call, target: &str, verified: &Verified) -> Outcome {
         fields,
         target.as_bytes(),
         &lines.join("\n"),
-    )?;
+    )
+}
+
+/// Returns the profile of a cluster on this machine. The command asks no cluster, so the current one may be another.
+fn profile_of(cluster_id: &str) -> Option<String> {
+    let all = Profiles::load(&profile::path().ok()?).ok()?;
+    let own = (all.profiles.into_iter()).filter(|(_, it)| it.cluster_id == cluster_id);
+    // The copy of a directory has the id of its original, so several profiles may lead to different clusters.
+    let [(name, _)] = <[_; 1]>::try_from(Vec::from_iter(own)).ok()?;
+    Some(name)
+}
+
+fn advise(call: &Call, target: &str, verified: &Verified, cluster_id: &str) {
+    let profile = profile_of(cluster_id);
+    let profile = profile.as_deref();
+    let cluster = match profile {
+        Some(name) => format!("the cluster of the profile {name}"),
+        None => format!("the cluster {cluster_id}"),
+    };
     for number in &verified.incomplete {
         call.messages.note(&format!(
             "backup {number} lacks bytes that the cluster had lost or deleted; to check its files, add --backup {number}"
@@ -102,21 +124,21 @@ fn report(call: &Call, target: &str, verified: &Verified) -> Outcome {
     }
     if verified.lost.count > 0 {
         call.exit.add(Exit::Violation);
-        call.messages.note(
-            "the cluster had lost or deleted bytes of these files before they were archived; write them again, or remove \
-             them and their snapshots; then make a new backup",
-        );
+        call.messages.note(&format!(
+            "{cluster} had lost or deleted bytes of these files before they were archived; write them again there, or \
+             remove them and their snapshots; then make a new backup"
+        ));
     } else if verified.has_losses {
         call.messages.note("the cluster had lost bytes of earlier versions, so a restore of the whole cluster needs --give-up-lost");
     }
     if !verified.damage.is_empty() {
         call.exit.add(Exit::Violation);
         let target = quote::for_shell(target.as_bytes());
+        let profile = profile.unwrap_or("ITS_PROFILE");
         call.messages.note(&format!(
-            "while the cluster runs, make a sound backup: dfsctl backup create {target} --full\n\
+            "while {cluster} runs, make a sound backup: dfsctl --profile {profile} backup create {target} --full\n\
              check it alone: dfsctl backup verify {target} --backup N\n\
              older backups stay damaged; if you no longer need any of their moments: dfsctl backup prune {target} --keep 1"
         ));
     }
-    Ok(())
 }

@@ -139,6 +139,15 @@ fn a_failing_schedule_is_ended_and_a_damaged_backup_replaced_by_the_advice() {
     let damaged = system.run("backup verify ./archive".split(' '));
     assert_eq!(damaged.code, 13);
     assert!(damaged.stderr.contains("--keep 1"), "{}", damaged.stderr);
+    let advice = "dfsctl --profile dev backup create";
+    assert!(damaged.stderr.contains(advice), "{}", damaged.stderr);
+    let (archive, elsewhere) = (system.path("archive"), System::new());
+    let said = elsewhere.run(["backup", "verify", &archive.display().to_string()]);
+    let id = system.json("dev up")["cluster_id"].clone();
+    assert!(
+        said.stderr.contains(id.as_str().expect("an id")),
+        "{said:?}"
+    );
     let made = system.json("backup create ./archive --full");
     ok(
         &system,

@@ -55,6 +55,8 @@ fn a_removed_unit_that_starts_again_says_so_once() {
     let (serving, mut lines) = start(&system);
     let output = said(&mut lines, "the sequencer refuses this unit");
     assert_eq!(output["level"], "WARN", "{output}");
+    let advice = "with the profile of that cluster";
+    assert!(output.to_string().contains(advice), "{output}");
     let ready = readyz(&metrics);
     assert!(ready.contains("it was removed"), "{ready}");
     // The unit keeps retrying, at first a dozen times a second.
