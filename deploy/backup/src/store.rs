@@ -4,7 +4,6 @@ mod credentials;
 #[cfg(test)]
 mod environment_tests;
 
-use std::error::Error as _;
 use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::ops::Range;
@@ -395,26 +394,25 @@ fn is_refused(error: &Error) -> bool {
     matches!(error, Error::AlreadyExists { .. }) || matches!(code, Code::Denied | Code::NoSpace)
 }
 
+/// Returns an error and all its causes, the outermost first.
+fn causes(error: &Error) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {
+    let first: &(dyn std::error::Error + 'static) = error;
+    std::iter::successors(Some(first), |&it| it.source())
+}
+
 fn failed(what: String, error: &Error) -> Refusal {
     if credentials::do_not_fit(error) {
         return credentials::unusable(what);
     }
     let said = error.to_string();
     let why = without_markup(&said);
-    let mut cause = error.source();
-    while let Some(next) = cause {
-        if let Some(local) = next.downcast_ref::<io::Error>()
-            && matches!(
-                error,
-                Error::Generic {
-                    store: "LocalFileSystem",
-                    ..
-                }
-            )
-        {
-            return failed_locally(what, why, local);
-        }
-        cause = next.source();
+    if let Error::Generic {
+        store: "LocalFileSystem",
+        ..
+    } = error
+        && let Some(local) = causes(error).find_map(|it| it.downcast_ref::<io::Error>())
+    {
+        return failed_locally(what, why, local);
     }
     // The library reports all failed listings alike, so the server's own code is needed.
     let (code, advice) = match (element(&said, "Code"), error) {

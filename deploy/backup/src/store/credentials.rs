@@ -90,8 +90,7 @@ pub(super) struct Panicked;
 
 /// Returns whether the library could not make a request from its variables.
 pub(super) fn do_not_fit(error: &Error) -> bool {
-    let first: &dyn std::error::Error = error;
-    std::iter::successors(Some(first), |it| it.source()).any(|cause| {
+    super::causes(error).any(|cause| {
         let kind = cause.downcast_ref::<HttpError>().map(HttpError::kind);
         cause.is::<Panicked>() || kind == Some(HttpErrorKind::InvalidRequest)
     })
