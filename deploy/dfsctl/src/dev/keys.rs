@@ -1,8 +1,7 @@
 //! Warns before a stop that would destroy the last copy of the keys of an encrypted system.
 use super::directory::{DevDirectory, Running};
 use super::name::Name;
-use dfs_cli::profile::{self, Profiles};
-use dfs_cli::{Call, Outcome, remote};
+use dfs_cli::{Call, Outcome, note_of_flags, remote};
 use dfs_node::directory::is_encrypted;
 use std::time::Duration;
 
@@ -35,17 +34,13 @@ pub(super) async fn warn_if_lost(call: &Call, directory: &DevDirectory, pid: Opt
 }
 
 async fn ask(call: &Call, running: &Running) -> Outcome<Vec<String>> {
-    // The stored profile has the credentials, if the system needs any.
-    let name = Name::of_running(call, running)?.profile;
-    let stored = Profiles::load(&profile::path()?)?.profiles.remove(&name);
-    let own = stored.filter(|it| it.cluster_id == running.cluster_id);
-    let connector = remote::connector(&call.env, &own.unwrap_or_else(|| running.profile()))?;
+    let name = Name::of_running(call, running)?;
+    let connector = remote::connector(&call.env, &name.stored(running)?)?;
     let mut lost =
         dfs_operator_commands::lost_keys(&call.env, &connector, &running.address).await?;
     if let Some(last) = lost.last_mut() {
-        last.push_str(&format!(
-            "\n  add --profile {name} to the commands for this system"
-        ));
+        let note = note_of_flags(&format!("--profile {}", name.profile));
+        last.push_str(&format!("\n  {note}"));
     }
     Ok(lost)
 }

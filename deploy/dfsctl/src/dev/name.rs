@@ -64,6 +64,13 @@ impl Name {
         }))
     }
 
+    /// Returns the profile with which a command asks the running system. The stored one has the credentials, if it needs any.
+    pub(super) fn stored(&self, running: &Running) -> Outcome<Profile> {
+        let mut all = Profiles::load(&profile::path()?)?.profiles;
+        let own = (all.remove(&self.profile)).filter(|it| it.cluster_id == running.cluster_id);
+        Ok(own.unwrap_or_else(|| running.profile()))
+    }
+
     /// Returns the beginning of a command line for this system.
     pub(super) fn command(&self) -> String {
         match self.is_given {
