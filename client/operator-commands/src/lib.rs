@@ -8,6 +8,7 @@
 //! - `bucket_traces.rs`: recognizes directories that are buckets
 //! - `record.rs`: formats records of the log for people
 //! - `proof_check.rs`: checks the proof of a record without a cluster
+//! - `retention.rs`: reads the retention of a cluster, for `dfsctl dev`
 //! - `screen.rs`: draws a screen repeatedly, for `status --watch` and `top`
 mod bucket_traces;
 mod commands;
@@ -17,6 +18,7 @@ mod following;
 mod proof_check;
 mod rates;
 mod record;
+mod retention;
 mod roles;
 mod screen;
 mod status;
@@ -25,4 +27,5 @@ mod tellers;
 pub use commands::config::{Config, Elsewhere, run as run_config};
 pub use commands::{Command, run};
 pub use proof_check::{ProofCheckArgs, check_proof};
+pub use retention::retention_seconds;
 pub use status::{diagnose, lost_keys};

@@ -9,6 +9,7 @@ mod name;
 mod present;
 mod process;
 mod reset;
+mod retention;
 mod s3;
 mod space;
 mod up;

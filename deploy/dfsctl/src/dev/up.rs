@@ -3,7 +3,7 @@ use super::before::Before;
 use super::directory::{DevDirectory, Running, dir_flag};
 use super::name::Name;
 use super::process::{self, Server};
-use super::{present, s3, space};
+use super::{present, retention, s3, space};
 use crate::system::{self, End, Nodes, Signals};
 use dfs_cli::options::local_path;
 use dfs_cli::profile::{self, Profiles};
@@ -95,7 +95,11 @@ pub(crate) struct Place {
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome<End> {
     let directory = DevDirectory::new(args.place.dir.clone())?;
-    let numbers = args.place.numbers(&directory)?;
+    let present_seconds = match args.place.retention {
+        Some(_) => retention::of_running(call, &directory).await,
+        None => None,
+    };
+    let numbers = args.place.numbers(&directory, present_seconds)?;
     if directory.is_served()? {
         let running = use_running(call, &directory).await?;
         tell(call, &directory, &running, "runs already")?;
@@ -231,8 +235,9 @@ impl Place {
         Ok(())
     }
 
-    /// Returns the numbers. An existing system keeps the ones with which it was created.
-    fn numbers(&self, directory: &DevDirectory) -> Outcome<Numbers> {
+    /// Returns the numbers. An existing system keeps the ones with which it was created. `present_seconds` is the
+    /// retention of one that runs.
+    fn numbers(&self, directory: &DevDirectory, present_seconds: Option<u64>) -> Outcome<Numbers> {
         let made = directory.state()?;
         let asked = self.sequencers.as_ref().and_then(|n| n.parse().ok());
         let number = |name, asked: Option<u32>, has: Option<u32>| {
@@ -243,6 +248,7 @@ impl Place {
         let sequencers = sequencers.or_else(|| directory.sequencers());
         let materializers = made.as_ref().map(|state| state.materializers);
         let kept = made.as_ref().and_then(|state| state.retention_seconds);
+        let kept = kept.map(|noted| present_seconds.unwrap_or(noted));
         Ok(Numbers {
             units: self.units(directory, made.as_ref())?,
             sequencers: number("sequencers", asked, sequencers)?,
@@ -313,14 +319,17 @@ fn as_made<N: PartialEq + std::fmt::Display>(
         (Some(asked), Some(made)) if asked != made => {
             let path = directory.path().display();
             let what = format!("cannot run {path} with --{name} {asked}");
-            let why = format!("it was created with {made}");
-            let advice = match name {
-                "retention" => {
+            let (why, advice) = match name {
+                "retention" => (
+                    format!("its last known retention is {made} seconds"),
                     format!(
                         "Start it without --retention, and run dfsctl --profile NAME config set retention_seconds {asked}; {OWN_PROFILE}"
-                    )
-                }
-                _ => format!("Omit --{name}, or create another system with another --dir"),
+                    ),
+                ),
+                _ => (
+                    format!("it was created with {made}"),
+                    format!("Omit --{name}, or create another system with another --dir"),
+                ),
             };
             Err(Failure::new(Exit::State, what, why, advice))
         }
@@ -352,7 +361,7 @@ async fn start_here(
     name: &Name,
     signals: &mut Signals,
 ) -> Outcome<Result<(Nodes, Running), End>> {
-    let numbers = place.numbers(directory)?;
+    let numbers = place.numbers(directory, None)?;
     let (units, materializers) = (numbers.units, numbers.materializers);
     let made = directory.state()?;
     let first_units = match &made {

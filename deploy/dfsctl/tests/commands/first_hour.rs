@@ -100,7 +100,7 @@ fn a_second_start_says_where_it_runs() {
     assert!(units.contains("it is running with 1"), "{units}");
     assert!(units.contains("then dfsctl dev up --units 3"), "{units}");
     let retention = system.refused(11, ["dev", "up", "--retention", "2"]);
-    assert!(retention.contains("created with 604800"), "{retention}");
+    assert!(retention.contains("is 604800 seconds"), "{retention}");
     let port = address.rsplit_once(':').expect("host:port").1;
     let other = ["--profile", "other", "dev", "up", "--dir", "other"];
     let taken = system.refused(4, other.into_iter().chain(["--port", port]));
@@ -292,4 +292,16 @@ fn every_change_is_a_record() {
     assert_eq!(first["record_lsn"], made);
     assert_eq!(first["mutations"][0]["kind"], "Made");
     assert_eq!(system.run(["log", "show", "99999"]).code, 3);
+}
+
+#[test]
+fn the_retention_of_a_start_is_compared_with_the_present_one() {
+    let system = System::new();
+    system.start("--retention 3600");
+    system.steps("config set retention_seconds 7200");
+    for _running_and_stopped in 0..2 {
+        let said = system.refused(11, ["dev", "up", "--retention", "3600"]);
+        assert!(said.contains("is 7200 seconds"), "{said}");
+        system.steps("dev up --retention 7200; dev down");
+    }
 }
