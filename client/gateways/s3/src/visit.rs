@@ -63,6 +63,8 @@ pub(crate) struct Visit {
     pub(crate) file_name: OnceLock<String>,
     /// The field `tagging` of a form.
     pub(crate) form_tags: OnceLock<String>,
+    /// The status that a form asks for if it is not redirected.
+    pub(crate) form_status: OnceLock<StatusCode>,
     /// The body of the answer, from [`Visit::write_xml`].
     pub(crate) answer: OnceLock<Bytes>,
     /// Says for each version in a listing whether it is a delete marker.
@@ -123,6 +125,7 @@ impl Visit {
             kept_body: parking_lot::Mutex::default(),
             file_name: OnceLock::new(),
             form_tags: OnceLock::new(),
+            form_status: OnceLock::new(),
             answer: OnceLock::new(),
             are_markers: OnceLock::new(),
             lsn: AtomicU64::new(0),
@@ -162,7 +165,8 @@ impl Visit {
         Ok(())
     }
 
-    /// Does the same, and gives `s3s` an empty output. Fields that would become headers are lost.
+    /// Does the same, and returns a dummy output for `s3s`; `front::correct` puts in the body. Fields that would become
+    /// headers are lost.
     pub(crate) fn xml_answer<T: Serialize + Default>(&self, output: T) -> Answer<T> {
         self.write_xml(&output)?;
         Ok(S3Response::new(T::default()))

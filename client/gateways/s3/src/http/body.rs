@@ -92,6 +92,7 @@ impl Guarded {
         };
         head.check()?;
         let _ = self.visit.file_name.set(head.file_name.clone());
+        let _ = self.visit.form_status.set(head.status());
         if let Some(token) = head.token() {
             let _ = self.visit.token.set(token.to_owned());
         }

@@ -5,7 +5,7 @@ use super::screen;
 use crate::errors::error;
 use crate::sessions::TOKEN;
 use bytes::{Bytes, BytesMut};
-use hyper::HeaderMap;
+use hyper::{HeaderMap, StatusCode};
 use memchr::memmem;
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use std::collections::{BTreeMap, VecDeque};
@@ -128,6 +128,16 @@ impl Head {
     /// Returns the session token. `s3s` asks for the secret without it.
     pub(super) fn token(&self) -> Option<&str> {
         self.value(TOKEN)
+    }
+
+    /// Returns the status for a stored file, unless the form is redirected.
+    pub(super) fn status(&self) -> StatusCode {
+        let asked = self.value("success_action_status");
+        match asked.and_then(|it| it.parse().ok()) {
+            Some(200) => StatusCode::OK,
+            Some(201) => StatusCode::CREATED,
+            _ => StatusCode::NO_CONTENT,
+        }
     }
 
     /// Returns the field `tagging`, which `s3s` compares with the policy of the form and then drops.

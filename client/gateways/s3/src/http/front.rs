@@ -10,7 +10,7 @@ use hyper::http::request::Parts;
 use hyper::{Method, Request, Response, StatusCode};
 use s3s::config::{S3Config, S3ConfigProvider, StaticConfigProvider};
 use s3s::service::S3ServiceBuilder;
-use s3s::{Body, S3Error, S3ErrorCode, S3Result};
+use s3s::{Body, HttpError, S3Error, S3ErrorCode, S3Result};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -92,9 +92,7 @@ async fn serve(
         false => limits_for(gateway, moved),
     });
     let service = service.build();
-    let response = Box::pin(service.call(Request::from_parts(head, body)))
-        .await
-        .ok();
+    let response = Box::pin(service.call(Request::from_parts(head, body))).await;
     if let Some(error) = visit.body_error.lock().take() {
         return Err(error);
     }
@@ -103,14 +101,7 @@ async fn serve(
         return Err(error(S3ErrorCode::MaxMessageLengthExceeded, message));
     }
     let is_parsed = visit.is_parsed.load(Ordering::Relaxed);
-    // `s3s` returns no answer if its own error repeats a control character of the request.
-    let mut response = response.ok_or_else(|| match (is_parsed, is_form) {
-        (true, _) => S3ErrorCode::InternalError.into(),
-        (false, true) => against_policy(),
-        (false, false) => {
-            invalid("A parameter of the URL is not valid: it has a control character.")
-        }
-    })?;
+    let mut response = response.map_err(|cause| without_answer(visit, &cause, is_form))?;
     if response.status() == StatusCode::INTERNAL_SERVER_ERROR && !is_parsed {
         let message = "The body cannot be read, or does not match the header x-amz-content-sha256.";
         return Err(error(S3ErrorCode::InvalidRequest, message));
@@ -126,6 +117,20 @@ async fn serve(
     Ok(response)
 }
 
+/// `s3s` returns no answer if its own error repeats a control character of the request.
+fn without_answer(visit: &Visit, cause: &HttpError, is_form: bool) -> S3Error {
+    if visit.is_parsed.load(Ordering::Relaxed) {
+        tracing::warn!(?cause, "cannot write the answer to a request for S3");
+        return S3ErrorCode::InternalError.into();
+    }
+    // Any client can cause this, so it must not fill the log.
+    tracing::debug!(?cause, "cannot write the refusal of a request for S3");
+    match is_form {
+        true => against_policy(),
+        false => invalid("A parameter of the URL is not valid: it has a control character."),
+    }
+}
+
 fn correct(visit: &Visit, response: &mut Response<Body>) {
     if let Some(xml) = visit.answer.get() {
         rewrite::set_xml(response, xml.clone());
@@ -139,8 +144,8 @@ fn correct_for_form(visit: &Visit, response: &mut Response<Body>) -> S3Result {
     if rewrite::is_against_policy(response) {
         return Err(against_policy());
     }
-    if let Some(xml) = visit.answer.get() {
-        rewrite::set_form_xml(response, xml.clone());
+    if let (Some(xml), Some(status)) = (visit.answer.get(), visit.form_status.get()) {
+        rewrite::answer_form(response, *status, xml.clone());
     }
     if let Some(name) = visit.file_name.get() {
         rewrite::name_file(response, name);

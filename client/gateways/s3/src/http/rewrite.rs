@@ -36,12 +36,17 @@ pub(super) fn set_xml(response: &mut Response<Body>, xml: Bytes) {
     }
 }
 
-/// Does the same for a form whose file is stored. `s3s` writes XML only for status 201, and it gives an internal error
-/// instead if the key has a control character.
-pub(super) fn set_form_xml(response: &mut Response<Body>, xml: Bytes) {
-    if let StatusCode::CREATED | StatusCode::INTERNAL_SERVER_ERROR = response.status() {
-        *response.status_mut() = StatusCode::CREATED;
+/// Makes the answer to a form whose file is stored, unless `s3s` has redirected it. `s3s` would still refuse a URL that it
+/// cannot parse, which Amazon ignores, and XML with a key that has a control character.
+pub(super) fn answer_form(response: &mut Response<Body>, status: StatusCode, xml: Bytes) {
+    if response.status() == StatusCode::SEE_OTHER {
+        return;
+    }
+    *response = Response::new(Body::empty());
+    *response.status_mut() = status;
+    if status == StatusCode::CREATED {
         *response.body_mut() = xml.into();
+        set_header(response.headers_mut(), "content-type", "application/xml");
     }
 }
 

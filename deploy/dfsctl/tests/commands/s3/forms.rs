@@ -152,3 +152,18 @@ fn the_answer_to_a_form_names_its_key() {
     let no_header = form_with(&s3, "up/k", &[created[0], ("content-type", "\u{1}")]);
     assert_eq!(post(&s3, &no_header).error(), "400 InvalidArgument");
 }
+
+#[test]
+fn a_form_ignores_a_redirection_that_is_no_url() {
+    let (_system, s3) = Client::up();
+    for field in ["success_action_redirect", "redirect"] {
+        for (url, status) in [("", 204), ("/done", 200), ("http://localhost/\u{1}", 201)] {
+            let (key, asked) = (format!("up/{field}-{status}"), status.to_string());
+            let more = [(field, url), ("success_action_status", &asked)];
+            let answer = post(&s3, &form_with(&s3, &key, &more));
+            assert_eq!(answer.status, status, "{}", answer.text());
+            assert_eq!(answer.text().contains(&key), status == 201);
+            assert_eq!(s3.ok(&format!("GET /my-bucket/{key}"), "").text(), "posted");
+        }
+    }
+}
