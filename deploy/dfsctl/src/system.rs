@@ -104,15 +104,7 @@ impl Nodes {
 
 /// Serves and carries out scheduled backups and streams, until a signal comes or a role ends permanently. Then stops in order.
 pub(crate) async fn serve(nodes: impl Into<Nodes>, signals: &mut Signals) -> Outcome<End> {
-    serve_with(nodes.into(), signals, async |_| ()).await
-}
-
-/// Does the same, and calls `before_stop` with the first node after a signal.
-pub(crate) async fn serve_with(
-    nodes: Nodes,
-    signals: &mut Signals,
-    before_stop: impl AsyncFnOnce(&Node),
-) -> Outcome<End> {
+    let nodes = nodes.into();
     let ended = tokio::select! {
         biased;
         end = signals.next() => Ok(end),
@@ -125,9 +117,6 @@ pub(crate) async fn serve_with(
         Ok(End::Interrupted) => info!("stopping because of SIGINT"),
         Ok(_) => info!("stopping because of SIGTERM"),
         Err(failure) => info!("stopping: {}: {}", failure.what, failure.why),
-    }
-    if ended.is_ok() {
-        before_stop(&nodes.first).await;
     }
     nodes.stop().await;
     info!("stopped");

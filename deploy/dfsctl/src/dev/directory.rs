@@ -35,7 +35,7 @@ pub(crate) struct Running {
     /// The number of materializers. Each serves the whole tree.
     #[serde(default = "one")]
     pub(crate) materializers: u32,
-    /// How long the history stays readable, as of the creation or the last orderly stop; absent: the system was restored, or an older build created it.
+    /// How long the history stays readable; absent: the system was restored, or an older build created it.
     #[serde(default)]
     pub(crate) retention_seconds: Option<u64>,
     /// In hexadecimal.

@@ -1,10 +1,8 @@
 //! Ends a development system when its directory is removed. Without the directory there is no data to serve, and no
 //! command could find the process.
 use super::directory::{DevDirectory, dir_flag};
-use super::retention;
 use crate::system::{self, End, Nodes, Signals};
 use dfs_cli::{Call, Exit, Failure, Outcome};
-use dfs_node::process::Node;
 use std::time::Duration;
 
 /// The interval of the check. A user who removes the directory may start a new system there a moment later, on the
@@ -28,10 +26,9 @@ pub(super) async fn serve(
             call.env.sleep(LOOK_EVERY).await;
         }
     };
-    let before_stop = async |node: &Node| retention::note_before_stop(directory, node).await;
     tokio::select! {
         biased;
-        ended = system::serve_with(nodes, signals, before_stop) => ended,
+        ended = system::serve(nodes, signals) => ended,
         // There is no orderly stop, because this would write to a directory that may now belong to another system.
         () = removed => {
             let what = format!("the directory {} no longer exists", directory.path().display());

@@ -3,7 +3,8 @@ use super::before::Before;
 use super::directory::{DevDirectory, Running, dir_flag};
 use super::name::Name;
 use super::process::{self, Server};
-use super::{present, retention, s3, space};
+use super::retention::Retention;
+use super::{present, s3, space};
 use crate::system::{self, End, Nodes, Signals};
 use dfs_cli::options::local_path;
 use dfs_cli::profile::{self, Profiles};
@@ -28,7 +29,7 @@ const PORT: u16 = 9010;
 /// The interval at which a start in the background is checked: a hundredth of the time that a start may take.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 /// Without a profile, a pasted command would change the current system, which may be another one.
-const OWN_PROFILE: &str = "NAME is the profile that dev up prints for this directory";
+pub(super) const OWN_PROFILE: &str = "NAME is the profile that dev up prints for this directory";
 
 #[derive(clap::Args, Debug, Clone)]
 #[command(
@@ -95,13 +96,13 @@ pub(crate) struct Place {
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome<End> {
     let directory = DevDirectory::new(args.place.dir.clone())?;
-    let present_seconds = match args.place.retention {
-        Some(_) => retention::of_running(call, &directory).await,
-        None => None,
-    };
-    let numbers = args.place.numbers(&directory, present_seconds)?;
+    let numbers = args.place.numbers(&directory)?;
+    let retention = Retention::of(args.place.retention, &directory)?;
     if directory.is_served()? {
         let running = use_running(call, &directory).await?;
+        if let Some(retention) = retention {
+            Box::pin(retention.check_running(call, &directory)).await?;
+        }
         tell(call, &directory, &running, "runs already")?;
         let name = Name::of_running(call, &running)?;
         args.place.note_unused_retention(call, &directory, &name)?;
@@ -115,6 +116,9 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome<End> {
     name.check(call, &directory).await?;
     args.place.note_unused_retention(call, &directory, &name)?;
     if call.options.dry_run {
+        if let Some(retention) = retention {
+            Box::pin(retention.check_running(call, &directory)).await?;
+        }
         call.messages.note(&format!(
             "would start {} units, {} sequencers and {} materializers in {}",
             numbers.units,
@@ -128,6 +132,9 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome<End> {
     if !args.foreground {
         let running = in_background(call, &directory, &args.place, numbers).await?;
         tell(call, &directory, &running, "is ready")?;
+        if let Some(retention) = retention {
+            Box::pin(retention.repeat_note(call, &directory)).await?;
+        }
         tell_original(call, original);
         return Ok(End::Done);
     }
@@ -235,9 +242,8 @@ impl Place {
         Ok(())
     }
 
-    /// Returns the numbers. An existing system keeps the ones with which it was created. `present_seconds` is the
-    /// retention of one that runs.
-    fn numbers(&self, directory: &DevDirectory, present_seconds: Option<u64>) -> Outcome<Numbers> {
+    /// Returns the numbers. An existing system keeps the ones with which it was created.
+    fn numbers(&self, directory: &DevDirectory) -> Outcome<Numbers> {
         let made = directory.state()?;
         let asked = self.sequencers.as_ref().and_then(|n| n.parse().ok());
         let number = |name, asked: Option<u32>, has: Option<u32>| {
@@ -248,12 +254,11 @@ impl Place {
         let sequencers = sequencers.or_else(|| directory.sequencers());
         let materializers = made.as_ref().map(|state| state.materializers);
         let kept = made.as_ref().and_then(|state| state.retention_seconds);
-        let kept = kept.map(|noted| present_seconds.unwrap_or(noted));
         Ok(Numbers {
             units: self.units(directory, made.as_ref())?,
             sequencers: number("sequencers", asked, sequencers)?,
             materializers: number("materializers", self.materializers, materializers)?,
-            retention_seconds: as_made(directory, "retention", self.retention, kept)?,
+            retention_seconds: kept.or(self.retention),
         })
     }
 
@@ -309,28 +314,18 @@ impl Place {
     }
 }
 
-fn as_made<N: PartialEq + std::fmt::Display>(
+fn as_made(
     directory: &DevDirectory,
     name: &str,
-    asked: Option<N>,
-    made: Option<N>,
-) -> Outcome<Option<N>> {
+    asked: Option<u32>,
+    made: Option<u32>,
+) -> Outcome<Option<u32>> {
     match (asked, made) {
         (Some(asked), Some(made)) if asked != made => {
             let path = directory.path().display();
             let what = format!("cannot run {path} with --{name} {asked}");
-            let (why, advice) = match name {
-                "retention" => (
-                    format!("its last known retention is {made} seconds"),
-                    format!(
-                        "Start it without --retention, and run dfsctl --profile NAME config set retention_seconds {asked}; {OWN_PROFILE}"
-                    ),
-                ),
-                _ => (
-                    format!("it was created with {made}"),
-                    format!("Omit --{name}, or create another system with another --dir"),
-                ),
-            };
+            let why = format!("it was created with {made}");
+            let advice = format!("Omit --{name}, or create another system with another --dir");
             Err(Failure::new(Exit::State, what, why, advice))
         }
         (asked, made) => Ok(asked.or(made)),
@@ -361,9 +356,10 @@ async fn start_here(
     name: &Name,
     signals: &mut Signals,
 ) -> Outcome<Result<(Nodes, Running), End>> {
-    let numbers = place.numbers(directory, None)?;
+    let numbers = place.numbers(directory)?;
     let (units, materializers) = (numbers.units, numbers.materializers);
     let made = directory.state()?;
+    let retention = Retention::of(place.retention, directory)?;
     let first_units = match &made {
         Some(made) => made.first_units.or(Some(made.units)),
         None => directory.slots("unit"),
@@ -400,7 +396,11 @@ async fn start_here(
     let mut nodes = Nodes::from(node);
     let configure = |number| replica(directory, &config, &running.address, number);
     let others = (2..=materializers).map(configure).collect();
-    let completed = complete(call, &mut nodes, others, &mut running.removed, signals).await;
+    let mut completed = complete(call, &mut nodes, others, &mut running.removed, signals).await;
+    if let (Ok(None), Some(retention)) = (&completed, retention) {
+        let checked = Box::pin(retention.check_started(call, directory, &nodes.first)).await;
+        completed = checked.map(|()| None);
+    }
     if !matches!(completed, Ok(None)) {
         nodes.stop().await;
         return completed.map(|end| Err(end.unwrap_or(End::Done)));

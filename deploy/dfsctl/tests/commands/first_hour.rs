@@ -100,7 +100,7 @@ fn a_second_start_says_where_it_runs() {
     assert!(units.contains("it is running with 1"), "{units}");
     assert!(units.contains("then dfsctl dev up --units 3"), "{units}");
     let retention = system.refused(11, ["dev", "up", "--retention", "2"]);
-    assert!(retention.contains("is 604800 seconds"), "{retention}");
+    assert!(retention.contains("created with 604800"), "{retention}");
     let port = address.rsplit_once(':').expect("host:port").1;
     let other = ["--profile", "other", "dev", "up", "--dir", "other"];
     let taken = system.refused(4, other.into_iter().chain(["--port", port]));
@@ -295,13 +295,26 @@ fn every_change_is_a_record() {
 }
 
 #[test]
-fn the_retention_of_a_start_is_compared_with_the_present_one() {
+fn a_start_accepts_the_first_retention_and_the_present_one() {
     let system = System::new();
     system.start("--retention 3600");
     system.steps("config set retention_seconds 7200");
-    for _running_and_stopped in 0..2 {
-        let said = system.refused(11, ["dev", "up", "--retention", "3600"]);
-        assert!(said.contains("is 7200 seconds"), "{said}");
-        system.steps("dev up --retention 7200; dev down");
+    let up = |seconds| ["dev", "up", "--retention", seconds];
+    for is_stopped in [false, true] {
+        for (seconds, notes) in [("3600", 1), ("7200", 0)] {
+            if is_stopped {
+                system.steps("dev down");
+            }
+            let ended = system.run(up(seconds));
+            let found = ended.stderr.matches("is now 7200 seconds").count();
+            assert_eq!((ended.code, found), (0, notes), "{ended:?}");
+        }
     }
+    let of_running = system.refused(11, up("60"));
+    system.steps("dev down");
+    for said in [of_running, system.refused(11, up("60"))] {
+        assert!(said.contains("with 3600, and now has 7200"), "{said}");
+    }
+    // The refused start has stopped the system again.
+    assert!(system.steps("dev up").contains("is ready"));
 }
