@@ -8,7 +8,7 @@ pub mod remote;
 pub mod tls;
 
 use crate::consistency::Consistency;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Failure, Outcome, Unusable};
 use crate::options::GlobalOptions;
 use crate::owner::user_name;
 use cause::{Diagnose, LastLook, Stop};
@@ -45,6 +45,8 @@ pub struct Connections {
     /// The profiles whose clusters this command has asked; `None` for a cluster without one.
     used: Mutex<BTreeSet<Option<String>>>,
     has_peer: AtomicBool,
+    /// The failures of [`Connections::for_address`]. The lines of a batch do not share them, so each line tries again.
+    failed: Mutex<BTreeMap<Option<String>, Failure>>,
 }
 
 #[derive(Default)]
@@ -72,6 +74,7 @@ impl Connections {
             chosen: OnceLock::new(),
             used: Mutex::default(),
             has_peer: AtomicBool::new(false),
+            failed: Mutex::default(),
         }
     }
 
@@ -166,12 +169,24 @@ impl Connections {
 
     /// Returns the cluster of the profile, or of the one in use. Connects only once.
     pub async fn cluster_of(&self, profile: Option<&str>) -> Outcome<Cluster> {
-        let opened = async {
-            let cluster = self.open_once(self.named(profile)?).await?;
-            self.check_replaced(profile, &cluster.connector).await?;
-            Ok(cluster)
-        };
-        opened.await.map_err(Failure::of_all_paths)
+        let cluster = self.open_once(self.named(profile)?).await?;
+        self.check_replaced(profile, &cluster.connector).await?;
+        Ok(cluster)
+    }
+
+    /// Does the same, but keeps a failure, so that a command with many addresses waits only once for a silent cluster.
+    /// A command that retries must use [`Connections::cluster_of`].
+    pub(crate) async fn for_address(&self, profile: Option<&str>) -> Outcome<Cluster> {
+        let key = profile.map(str::to_owned);
+        let key = key.or_else(|| self.named(None).ok().flatten());
+        if let Some(failure) = locked(&self.failed).get(&key) {
+            return Err(failure.clone());
+        }
+        self.cluster_of(profile).await.map_err(|failure| {
+            let failure = failure.due_to(Unusable::Cluster(key.clone()));
+            locked(&self.failed).insert(key, failure.clone());
+            failure
+        })
     }
 
     async fn open_once(&self, key: Option<String>) -> Outcome<Cluster> {

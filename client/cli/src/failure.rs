@@ -22,8 +22,17 @@ pub struct Failure {
     pub silent: bool,
     /// Another cluster has failed, so no problem of the cluster in use explains it.
     pub is_of_peer: bool,
-    /// The profile, the cluster or the branch of an address cannot be used. This is printed once, and not for each path.
-    pub is_of_all_paths: bool,
+    /// Set if all addresses with the same prefixes fail. A command prints this once, and not for each path.
+    pub unusable: Option<Box<Unusable>>,
+}
+
+/// Something that several addresses of a command need.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Unusable {
+    ProfileFile,
+    /// The cluster of this profile, or the one that is used without a profile.
+    Cluster(Option<String>),
+    Branch(String),
 }
 
 pub type Outcome<T = ()> = Result<T, Failure>;
@@ -43,7 +52,7 @@ impl Failure {
             lsn: 0,
             silent: false,
             is_of_peer: false,
-            is_of_all_paths: false,
+            unusable: None,
         }
     }
 
@@ -106,9 +115,9 @@ impl Failure {
         )
     }
 
-    pub(crate) fn of_all_paths(self) -> Failure {
+    pub(crate) fn due_to(self, unusable: Unusable) -> Failure {
         Failure {
-            is_of_all_paths: true,
+            unusable: Some(Box::new(unusable)),
             ..self
         }
     }
@@ -172,7 +181,7 @@ impl From<Refusal> for Failure {
             lsn: said.lsn,
             silent: false,
             is_of_peer: false,
-            is_of_all_paths: false,
+            unusable: None,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Messages on standard error: notes, failures with the id of the request, and what a command waits for.
 use crate::connections::advice::has_plain_command;
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::{Failure, Unusable};
 use crate::json::API_VERSION;
 use crate::options::GlobalOptions;
 use serde_json::json;
@@ -36,7 +36,9 @@ pub struct Messages {
     has_advised: AtomicBool,
     /// The branches of all addresses so far; `None` for the main tree.
     branches: Mutex<BTreeSet<Option<String>>>,
-    /// The messages that are not repeated. They are about profiles and branches, so the arguments limit their number.
+    /// The causes of the failures that were printed.
+    reported: Mutex<BTreeSet<Unusable>>,
+    /// The notes and warnings that are not repeated. They are about profiles and branches, so the arguments limit their number.
     printed_once: Mutex<BTreeSet<String>>,
 }
 
@@ -54,6 +56,7 @@ impl Messages {
             is_wait_explained: AtomicBool::new(false),
             has_advised: AtomicBool::new(false),
             branches: Mutex::default(),
+            reported: Mutex::default(),
             printed_once: Mutex::default(),
         }
     }
@@ -81,8 +84,13 @@ impl Messages {
         say(text);
     }
 
-    /// Returns false if this message was passed before, so that a command with many paths prints it once.
-    pub fn is_first_time(&self, text: &str) -> bool {
+    /// Returns whether a failure with this cause was printed before, and notes it.
+    pub fn is_repeated(&self, cause: Option<&Unusable>) -> bool {
+        cause.is_some_and(|it| !locked(&self.reported).insert(it.clone()))
+    }
+
+    /// Returns false if this note was passed before, so that a command with many paths prints it once.
+    pub(crate) fn is_first_time(&self, text: &str) -> bool {
         locked(&self.printed_once).insert(text.to_owned())
     }
 
@@ -98,8 +106,7 @@ impl Messages {
 
     /// Prints a failure. [`crate::Call::failed`] also names its cluster, and counts it for the exit code.
     pub fn failure(&self, failure: &Failure) {
-        let is_repeated = || !self.is_first_time(&failure.lines(""));
-        if failure.silent || (failure.is_of_all_paths && is_repeated()) {
+        if failure.silent || self.is_repeated(failure.unusable.as_deref()) {
             return;
         }
         let mut failure = failure.clone().while_doing(*locked(&self.verb));

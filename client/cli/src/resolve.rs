@@ -4,7 +4,7 @@ use crate::call::Call;
 use crate::connections::profile;
 use crate::connections::remote::{Cluster, MAIN_TREE_NAME};
 use crate::exit::Exit;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Failure, Outcome, Unusable};
 use crate::moment::Moment;
 use crate::place::{ResolvedAddress, lsn_at};
 use dfs_fs::{Code, Fs};
@@ -31,7 +31,7 @@ impl Call {
         let (profile, branch) = self.prefixes_of(&typed)?;
         let mut at = dfs_fs::Address::new(&typed.path)?;
         let moment = typed.moment.or(self.options.at).unwrap_or(Moment::Head);
-        let cluster = self.connections.cluster_of(profile.as_deref()).await;
+        let cluster = self.connections.for_address(profile.as_deref()).await;
         let cluster = cluster.inspect_err(|_| self.note_no_profile(&typed, branch))?;
         Box::pin(cluster.refuse_future_of_source(moment)).await?;
         let fs = cluster.fs;
@@ -112,7 +112,7 @@ impl Call {
     pub async fn cluster_with(&self, argument: &OsStr) -> Outcome<Cluster> {
         let typed = parse(argument)?;
         let (profile, branch) = self.prefixes_of(&typed)?;
-        let cluster = self.connections.cluster_of(profile.as_deref()).await;
+        let cluster = self.connections.for_address(profile.as_deref()).await;
         cluster.inspect_err(|_| self.note_no_profile(&typed, branch))
     }
 
@@ -156,7 +156,8 @@ impl Call {
     /// single prefix is the profile of that name if there is one.
     fn prefixes_of<'a>(&self, typed: &'a Address) -> Outcome<(Option<String>, Option<&'a str>)> {
         let default = self.connections.profile_in_use();
-        let exists = |name: &str| profile::exists(name).map_err(Failure::of_all_paths);
+        let exists =
+            |name: &str| profile::exists(name).map_err(|it| it.due_to(Unusable::ProfileFile));
         let (profile, tree) = match typed.prefixes.as_slice() {
             [] => (default, None),
             [name] if name != MAIN_TREE_NAME && exists(name)? => (Some(name.as_str()), None),
@@ -185,7 +186,8 @@ async fn tree_of(fs: &Fs, typed: &Address, name: &str) -> Outcome<u64> {
     let what = format!("no profile or branch `{name}`");
     let why = "the name before the `:` of an address is one of these";
     let advice = "dfsctl profile list and dfsctl branch list show them";
-    Err(Failure::new(Exit::NotFound, what, why, advice).of_all_paths())
+    let failure = Failure::new(Exit::NotFound, what, why, advice);
+    Err(failure.due_to(Unusable::Branch(name.to_owned())))
 }
 
 fn parse(argument: &OsStr) -> Outcome<Address> {

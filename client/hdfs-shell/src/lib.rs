@@ -36,7 +36,7 @@ mod xattr;
 
 use dfs_cli::Doing;
 use dfs_cli::exit::Exit;
-use dfs_cli::failure::{Failure, Outcome};
+use dfs_cli::failure::{Failure, Outcome, Unusable};
 use dfs_cli::options::GlobalOptions;
 use dfs_cli::quote;
 use dfs_cli::{Call, ResolvedAddress, say};
@@ -97,7 +97,7 @@ struct Complaint {
     /// There is no such file.
     absent: bool,
     /// As in [`Failure`].
-    is_of_all_paths: bool,
+    unusable: Option<Box<Unusable>>,
 }
 
 impl Complaint {
@@ -106,7 +106,7 @@ impl Complaint {
             line,
             usage: false,
             absent: false,
-            is_of_all_paths: false,
+            unusable: None,
         }
     }
 
@@ -144,7 +144,7 @@ impl From<Failure> for Complaint {
         match failure.silent {
             true => Complaint::of(String::new()),
             false => Complaint {
-                is_of_all_paths: failure.is_of_all_paths,
+                unusable: failure.unusable,
                 ..Complaint::of(format!("{}: {}", failure.what, failure.why))
             },
         }
@@ -274,8 +274,7 @@ fn check_no_global_flag(words: &[OsString]) -> Outcome {
 }
 
 fn complain(call: &Call, name: &str, complaint: &Complaint) {
-    let is_repeated = || !call.messages.is_first_time(&complaint.line);
-    if complaint.line.is_empty() || (complaint.is_of_all_paths && is_repeated()) {
+    if complaint.line.is_empty() || call.messages.is_repeated(complaint.unusable.as_deref()) {
         return;
     }
     let line = quote::one_line(&complaint.line);

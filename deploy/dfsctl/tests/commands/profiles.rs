@@ -1,7 +1,7 @@
 //! Tests several systems on one machine: a command reaches only the system in its profile.
 use crate::system::{Ended, System, copy_directory};
 use serde_json::Value;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Stops a second system at the end of the test, even if the test fails.
 struct Second<'a>(&'a System, &'static str);
@@ -524,4 +524,26 @@ fn a_wrong_profile_is_one_error_for_all_paths() {
     // Paths in other clusters still count, and each has its own error.
     let said = system.run("--profile no cat /a dev:/a dev:/b /b".split(' '));
     assert_eq!(said.stderr.matches("error: ").count(), 3, "{said:?}");
+}
+
+#[test]
+fn a_command_waits_once_for_a_silent_cluster() {
+    let system = System::up();
+    let _paused = system.paused();
+    let paths = (0..60).map(|number| format!("/{number}"));
+    let words = ["ls", "--timeout", "1s"].map(String::from);
+    let begun = Instant::now();
+    system.refused(6, words.into_iter().chain(paths));
+    assert!(begun.elapsed() < Duration::from_secs(30));
+}
+
+#[test]
+fn each_line_of_a_run_tries_its_profile_again() {
+    let system = System::up();
+    let address = system.ok(["dev", "up", "-o", "name"]);
+    let add = format!("profile add late {}", address.trim());
+    let lines = format!("mkdir late:main:/a\n{add}\nmkdir late:main:/b\n");
+    system.write("lines", lines);
+    let ended = system.run(["run", "lines"]);
+    assert_eq!(system.ok(["ls", "/"]), "b/\n", "{ended:?}");
 }
