@@ -141,7 +141,12 @@ async fn change_mode(call: &Call, mode: Security) -> Outcome {
     let fs = call.connections.cluster().await?.fs;
     let access = fs.access().await?;
     let (word, dry_run) = (word(mode), call.options.dry_run);
-    let (lsn, line) = if access.security() == mode {
+    // A mirror shows the table of its source, which is not in force there.
+    let present = match fs.is_known_mirror().await {
+        true => Members::of(call).await?.newest()?.security(),
+        false => access.security(),
+    };
+    let (lsn, line) = if present == mode {
         (access.lsn, format!("security is already {word}"))
     } else {
         let lsn = change_in(call, &fs, Change::SetSecurity(mode as i32))

@@ -125,3 +125,18 @@ fn a_source_that_the_mirror_cannot_sign_in_to_does_not_count_as_lost() {
     ok(&east, "dev down");
     ok(&west, "repl promote west -y --force");
 }
+
+#[test]
+fn a_mirror_compares_a_mode_of_security_with_its_own() {
+    let (east, west) = (System::up(), System::up());
+    let (first, at_east) = (put(&east, "first"), address(&east));
+    require_security(&west);
+    ok(
+        &west,
+        &format!("repl create mirror west --peer {at_east} -y"),
+    );
+    follows(&west, first);
+    let said = west.refused(11, ["security", "off"]);
+    assert!(said.contains("mirror"), "{said}");
+    assert!(ok(&west, "security require").contains("is already required"));
+}
