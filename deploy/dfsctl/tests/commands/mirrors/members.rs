@@ -1,6 +1,8 @@
 //! Tests what a mirror reports about its materializers and shards.
 use super::{address, assert_has, follows, ok, pair, put};
-use crate::system::{System, lsn, until};
+use crate::system::{Ended, System, lsn, until};
+use std::process::Stdio;
+use std::time::Duration;
 
 /// The sequencer's figure also decides about the alert `DfsReplicaLag`.
 #[test]
@@ -162,11 +164,18 @@ fn a_mirror_shows_the_digest_the_leases_and_the_future_of_its_source() {
             (ended.code == 2 && ended.stderr.contains("in the future")).then_some(())
         });
     }
-    // This has not arrived yet, but is not in the future.
+    // This has not arrived yet, but is not in the future. The first record may answer a request that was under way.
     let paused = mirror.paused();
-    let last = lsn(&source.steps("mkdir /late"));
+    let last = lsn(&source.steps("mkdir /early; mkdir /late"));
+    let silent_source = source.paused();
+    let mut stat = mirror.command(["stat", &format!("/late@{last}"), "--timeout", "60s"]);
+    let stat = stat.stdout(Stdio::null()).stderr(Stdio::piped()).spawn();
     drop(paused);
-    mirror.steps(&format!("stat /late@{last}"));
+    // The command decides within a second whether the moment is in the future.
+    dfs_env::hold_thread(Duration::from_secs(2));
+    drop(silent_source);
+    let ended = Ended::of(stat.expect("it runs").wait_with_output().expect("it ends"));
+    assert_eq!(ended.code, 0, "{ended:?}");
 }
 
 #[test]
@@ -178,8 +187,16 @@ fn the_dry_run_of_a_stream_warns_if_its_peer_is_a_mirror() {
     follows(&mirror, lsn(&created));
     target.steps(&format!("profile add west {}", address(&mirror)));
     let run = "repl run s --dry-run";
-    assert!(!source.run(run.split(' ')).stderr.contains("mirror"));
+    let plain = source.run(run.split(' '));
+    assert!(
+        plain.code == 0 && !plain.stderr.contains("mirror"),
+        "{plain:?}"
+    );
     mirror.refused(11, run.split(' '));
-    let said = target.run(run.split(' ').chain(["--peer", "west"])).stderr;
-    assert!(said.contains("the other cluster refuses"), "{said}");
+    let warned = target.run(run.split(' ').chain(["--peer", "west"]));
+    assert_eq!(warned.code, 0, "{warned:?}");
+    assert!(
+        warned.stderr.contains("the other cluster refuses"),
+        "{warned:?}"
+    );
 }
