@@ -89,7 +89,7 @@ impl Order {
                     .into()
             }
             false => format!(
-                "it was removed permanently; its directory has {}, which `dfsctl node restore` brings back, with the profile of this cluster",
+                "it was removed permanently; its directory has {}; to bring it back, run `dfsctl node restore` with the profile of this cluster",
                 own.join(", ")
             ),
         }
