@@ -28,8 +28,6 @@ const AFTER_REFUSAL: Backoff = Backoff {
 const SILENT_AFTER: Duration = Duration::from_secs(5);
 /// The directory for waiting changes, in the data directory of the process.
 pub(crate) const WORK_DIR: &str = "stream-work";
-/// The name in the records of a stream, unless it signs in.
-const ACTOR: &str = "stream";
 
 /// Works for as long as the future is polled. It does nothing unless this process has the primary.
 pub fn serve(node: &Node) -> LocalBoxFuture<'_, ()> {
@@ -174,9 +172,9 @@ impl Runner {
         let (for_peer, settings) = (env.clone(), self.peer.clone());
         let making = move || dfs_rpc::peer_cluster::connector(&for_peer, &settings);
         let to_peer = env.blocking(making).await?;
-        to_peer.speak_for(&Caller::asserted(ACTOR, 0, 0));
+        to_peer.speak_for(&Caller::asserted(Stream::ACTOR, 0, 0));
         let config = FsConfig {
-            actor: ACTOR.to_owned(),
+            actor: Stream::ACTOR.to_owned(),
             ..FsConfig::default()
         };
         let own = Box::pin(Fs::connect(
