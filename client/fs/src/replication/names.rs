@@ -56,7 +56,7 @@ pub(super) struct Decision<'a> {
     /// The clusters that the change has passed before the sender.
     pub(super) via: &'a [u64],
     pub(super) is_in_run: bool,
-    /// The locked versions of the receiver for which it has looked for their later places. These may form a cycle.
+    /// Locked versions that `move_ahead` has already tried. This ends a cycle.
     pub(super) moved_ahead: Vec<u64>,
     pub(super) attempt: Attempt,
 }

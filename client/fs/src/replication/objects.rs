@@ -23,9 +23,9 @@ pub(super) fn object_of(entry: &Entry) -> Option<ObjectInfo> {
     })
 }
 
-/// Returns whether an entry has a lock, even one whose retention has passed. Only its cluster can judge that.
-pub(super) fn has_lock(entry: &Entry) -> bool {
-    stored_object(entry).is_some_and(|it| it.lock.is_some())
+/// Returns the lock of an entry, even one whose retention has passed.
+pub(super) fn lock_of(entry: &Entry) -> Option<v1::ObjectLock> {
+    stored_object(entry)?.lock
 }
 
 fn stored_object(entry: &Entry) -> Option<ObjectInfo> {

@@ -8,7 +8,6 @@ use super::Side;
 use super::contents::winner_and_loser;
 use super::end::place_of;
 use super::hidden::looks_hidden;
-use super::locks::Locked;
 use super::names::{Arrival, Decision, Placing};
 use super::nodes::Node;
 use super::rights::stay_apart;
@@ -163,9 +162,9 @@ impl Decision<'_> {
         }
         let is_moved_later = self.is_moved_later(side, taken.inode()).await?;
         // A version that is about to leave must not push another one out.
-        let is_leaving = is_moved_later && waiting.latest_us.is_none();
+        let leaves_unchanged = is_moved_later && waiting.latest_us.is_none();
         if !placing.may_wait
-            && !is_leaving
+            && !leaves_unchanged
             && let Some(write) = Box::pin(self.keep_both_versions(&placing.own, &taken)).await?
         {
             return Ok(Some(write));
@@ -195,24 +194,26 @@ impl Decision<'_> {
         to: StreamPlace,
         taken: &Node,
     ) -> Result<Option<Write>, Refusal> {
-        let (own, is_later) = (&placing.own, taken.waiting.parts.names);
-        let is_leaving = !is_later && self.is_moved_later(own.side, taken.inode()).await?;
-        let is_locked = Box::pin(self.locked(taken)).await? > Locked::No;
+        let (own, is_moved_by_receiver) = (&placing.own, taken.waiting.parts.names);
+        let is_moved_by_sender =
+            !is_moved_by_receiver && self.is_moved_later(own.side, taken.inode()).await?;
+        // A move aside is not sent, so the lock of the partner does not matter for it.
+        let cannot_move_aside = self.has_lock_in_force(taken);
         // S3 would make a second `.s3` while the first one is aside.
-        let must_stay = is_locked || taken.entry.as_ref().is_some_and(looks_hidden);
-        if placing.may_wait && (!is_leaving || must_stay) {
+        let must_stay = cannot_move_aside || taken.entry.as_ref().is_some_and(looks_hidden);
+        if placing.may_wait && (!is_moved_by_sender || must_stay) {
             return Ok(None);
         }
         Box::pin(self.check_ring(taken)).await?;
-        if is_leaving {
+        if is_moved_by_sender {
             let parent = to.parent;
-            return match is_locked {
+            return match cannot_move_aside {
                 true => Box::pin(self.move_ahead(taken, to)).await,
                 false => Box::pin(self.move_aside(taken, to, parent)).await,
             }
             .map(Some);
         }
-        let own_gives_way = match is_later {
+        let own_gives_way = match is_moved_by_receiver {
             true => !Box::pin(self.wins_by_lock(own, taken)).await?,
             false => Box::pin(self.wins_by_lock(taken, own)).await?,
         };
@@ -220,6 +221,7 @@ impl Decision<'_> {
             true => (own, placing.place.clone()),
             false => (taken, to),
         };
+        Box::pin(self.check_partner_can_follow(loser)).await?;
         let parent = from.parent;
         Box::pin(self.give_way(loser, from, parent)).await.map(Some)
     }
@@ -305,7 +307,7 @@ impl Decision<'_> {
                 let entry = end.entry_at(&from).await?.unwrap_or(entry);
                 let node = self.node_of(side, entry).await?;
                 // A locked version cannot leave its key, not even for a while (FOLD-Q8), so its directory stays.
-                if Box::pin(self.locked(&node)).await? > Locked::No {
+                if self.has_lock_in_force(&node) {
                     return Ok(None);
                 }
                 return Box::pin(self.move_aside(&node, from, top)).await.map(Some);

@@ -155,10 +155,13 @@ impl Write {
         }
     }
 
-    /// Returns the inode that it renames, with its cluster.
+    /// Returns the inode that it renames, with its cluster. `None` if the rename replaces a file, because a refusal may
+    /// then be about either one.
     pub(super) fn renamed(&self) -> Option<(Side, u64)> {
-        let inode = self.expected.first()?.inode;
-        matches!(self.action, Action::Rename { .. }).then_some((self.side, inode))
+        match (&self.action, &self.expected[..]) {
+            (Action::Rename { .. }, [moved]) => Some((self.side, moved.inode)),
+            _ => None,
+        }
     }
 
     /// Returns the bytes of files that it sends.
@@ -550,5 +553,26 @@ fn explain_failed(refusal: Refusal, side: Side) -> Refusal {
     match refusal.is_data_loss() {
         true => super::with_side(refusal.advice(advice), side.other()),
         false => super::with_side(refusal, side),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rename_that_replaces_a_file_names_no_inode_as_refused() {
+        let to = StreamPlace::default();
+        let mut write = Write {
+            action: Action::Rename { to: to.clone() },
+            expected: vec![v1::StreamEntry {
+                place: None,
+                inode: 7,
+            }],
+            ..Write::note(Side::Target, Vec::new())
+        };
+        assert_eq!(write.renamed(), Some((Side::Target, 7)));
+        write.replace(to, 8);
+        assert_eq!(write.renamed(), None);
     }
 }

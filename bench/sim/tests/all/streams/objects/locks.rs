@@ -1,8 +1,9 @@
 //! Tests that a stream goes on where a version with an object lock can keep its key and its id (FS-F24).
 use super::{
-    ROUNDS, Site, create, drain_objects, interrupt, quiet_with, seeds, v1, versioned_sites,
+    Change, ROUNDS, Site, create, drain_objects, interrupt, quiet_with, seeds, v1, versioned_sites,
 };
-use dfs_fs::Stream;
+use dfs_fs::{Refusal, Stream};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 impl Site {
@@ -16,6 +17,40 @@ impl Site {
         set.unwrap();
     }
 
+    /// Turns object lock on, without locking new objects.
+    async fn allow_locks(&self) {
+        let (top, rule) = (self.at("."), v1::LockRule::default());
+        Box::pin(self.fs.set_lock_rule(&top, rule)).await.unwrap();
+    }
+
+    async fn lock(&self, key: &str, version: Option<u64>, change: v1::lock_object::Change) {
+        let lock = Change::Lock(v1::LockObject {
+            version,
+            change: Some(change),
+            bypasses_governance: false,
+        });
+        let at = self.key(key);
+        let changed = self.fs.change_object(&at, lock, None, None);
+        Box::pin(changed).await.unwrap();
+    }
+
+    /// Puts the current version under a legal hold.
+    async fn hold(&self, key: &str) {
+        let hold = v1::lock_object::Change::LegalHold(true);
+        self.lock(key, None, hold).await;
+    }
+
+    /// Gives the current version a retention, and waits until that has passed.
+    async fn retain_and_outwait(&self, key: &str) {
+        let retention = v1::lock_object::Change::Retention(v1::ObjectLock {
+            mode: v1::RetentionMode::Compliance.into(),
+            until_us: self.fs.env().wall_us() + 1_000_000,
+            has_legal_hold: false,
+        });
+        self.lock(key, None, retention).await;
+        self.fs.env().sleep(Duration::from_secs(3)).await;
+    }
+
     /// Returns the locked versions, in the order of their ids.
     async fn locked(&self) -> Vec<(String, v1::ObjectInfo)> {
         let mut versions = self.versions().await;
@@ -24,21 +59,33 @@ impl Site {
         versions
     }
 
-    /// Deletes nothing but markers, so no change needs to stop the stream.
-    async fn add_versions_at_random(&self, keys: [&str; 4]) {
+    /// Deletes nothing but markers, so no change needs to stop the stream. Returns the key and the ETag of each put.
+    async fn add_versions_at_random(&self, keys: [&str; 4]) -> Vec<(String, String)> {
+        let mut puts = Vec::new();
         for _ in 0..10 {
             let key = keys[self.below(4) as usize];
             let mut listed = self.listed().await.into_iter().filter(|it| it.key == key);
             let marker = listed.find_map(|it| it.info.filter(|it| it.is_delete_marker));
-            let command = match (self.below(4), marker) {
-                (0, _) => format!("DELETE {key}"),
-                (1 | 2, Some(marker)) => format!("DELETE {key} {}", marker.version),
-                _ => format!("PUT {key} {}", self.below(1 << 30)),
-            };
-            let is_done = self.s3(&command).await;
-            assert!(is_done || !command.starts_with("PUT"), "{command}");
+            match (self.below(4), marker) {
+                (0, _) => _ = self.s3(&format!("DELETE {key}")).await,
+                (1 | 2, Some(it)) => _ = self.s3(&format!("DELETE {key} {}", it.version)).await,
+                _ => {
+                    let etag = self.below(1 << 30).to_string();
+                    self.s3_all(&format!("PUT {key} {etag}")).await;
+                    puts.push((key.to_owned(), etag));
+                }
+            }
         }
+        puts
     }
+}
+
+/// Returns the refusal with which a lock stops the stream.
+async fn stop_at_lock(stream: &mut Stream) -> Refusal {
+    let refusal = Box::pin(stream.advance(100)).await.unwrap_err();
+    let cause = refusal.state_cause();
+    assert_eq!(cause, v1::StateCause::ObjectLocked, "{refusal}");
+    refusal
 }
 
 /// Sends all changes. Both ends must then be equal, and each must still have its locked versions.
@@ -142,6 +189,122 @@ fn a_locked_version_keeps_an_id_that_both_clusters_have_given() {
     });
 }
 
+/// The copy of an earlier version returns to `a`, while its own bucket locks `a/b`.
+async fn make_rivals(stream: &mut Stream, sites: &[Site; 2], locked: usize) {
+    let (own, other) = (&sites[locked], &sites[1 - locked]);
+    own.s3_all("DELETE a").await;
+    drain_locked(stream, sites).await;
+    other.s3_all("DELETE a first").await;
+    own.fs.env().sleep(Duration::from_millis(5)).await;
+    own.s3_all("PUT a/b 2").await;
+    own.hold("a/b").await;
+}
+
+#[test]
+fn two_locked_rivals_keep_their_keys_until_one_lock_ends() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        for locked in [0, 1] {
+            let sites = versioned_sites(&clients, &format!("rivals-{locked}")).await;
+            let own = &sites[locked];
+            own.allow_locks().await;
+            let mut stream = create(&sites, true).await;
+            own.s3_all("PUT a 1").await;
+            own.hold("a").await;
+            let version = own.locked().await[0].1.version;
+            Box::pin(make_rivals(&mut stream, &sites, locked)).await;
+
+            let refusal = stop_at_lock(&mut stream).await;
+            for site in &sites {
+                let names = Vec::from_iter(site.tree().await.into_keys());
+                assert!(!names.concat().contains(".conflict-"), "{names:?}");
+            }
+            let id = dfs_wire::objects::version_text(version);
+            assert!(refusal.get().why.ends_with(&id), "{refusal}");
+            assert!(refusal.get().what.contains(&own.top), "{refusal}");
+
+            let release = v1::lock_object::Change::LegalHold(false);
+            own.lock("a", Some(version), release).await;
+            Box::pin(stream.reopen()).await.unwrap();
+            let versions = drain_objects(&mut stream, &sites).await;
+            assert_eq!(without_numbers(&versions), "a.conflict-=1: a/b=2:");
+        }
+    });
+}
+
+#[test]
+fn a_version_whose_retention_has_passed_gives_way_to_a_locked_one() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = versioned_sites(&clients, "passed").await;
+        let (mut stream, source) = (create(&sites, true).await, &sites[0]);
+        source.allow_locks().await;
+        source.s3_all("PUT a 1").await;
+        source.retain_and_outwait("a").await;
+        Box::pin(make_rivals(&mut stream, &sites, 0)).await;
+        let versions = drain_objects(&mut stream, &sites).await;
+        assert_eq!(without_numbers(&versions), "a.conflict-=1: a/b=2:");
+    });
+}
+
+#[test]
+fn a_one_way_stream_removes_a_directory_that_a_version_has_left() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        for is_in_force in [true, false] {
+            let sites = versioned_sites(&clients, &format!("left-{is_in_force}")).await;
+            let (mut stream, [source, target]) = (create(&sites, false).await, &sites);
+            source.allow_locks().await;
+            target.allow_locks().await;
+            source.s3_all("mkdir d, PUT d/a 1, DELETE A").await;
+            drain_locked(&mut stream, &sites).await;
+            match is_in_force {
+                true => source.hold("d/a").await,
+                false => target.retain_and_outwait("d/a").await,
+            }
+            // The first move of the version is left out, because the target has removed `.s3`.
+            target.s3_all("DELETE A first").await;
+            let moves = "DELETE d/a, rm d, DELETE A first, DELETE d/a first, DELETE d/a";
+            source.s3_all(moves).await;
+            let versions = drain_objects(&mut stream, &sites).await;
+            assert_eq!(versions, "d/a=d41: d/a=1:");
+        }
+    });
+}
+
+#[test]
+fn a_one_way_stream_moves_a_locked_copy_to_its_last_place_at_once() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = versioned_sites(&clients, "ahead").await;
+        let (mut stream, [source, target]) = (create(&sites, false).await, &sites);
+        target.allow_locks().await;
+        source.s3_all("PUT a 1, DELETE A").await;
+        drain_locked(&mut stream, &sites).await;
+        target.hold("a").await;
+        target.s3_all("DELETE A first").await;
+        source.s3_all("PUT a/b 2, DELETE a, DELETE A first").await;
+        let versions = drain_locked(&mut stream, &sites).await;
+        assert_eq!(versions, "a=d41: a=1: a/b=2:");
+        assert_eq!(target.locked().await.len(), 1);
+    });
+}
+
+#[test]
+fn the_source_of_a_one_way_stream_does_not_give_way_to_a_lock() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = versioned_sites(&clients, "guard").await;
+        let (mut stream, [source, target]) = (create(&sites, false).await, &sites);
+        target.lock_new_objects().await;
+        target.s3_all("PUT a 1").await;
+        source.s3_all("PUT a/b 2").await;
+        let before = [source.tree().await, target.tree().await];
+        stop_at_lock(&mut stream).await;
+        assert_eq!([source.tree().await, target.tree().await], before);
+    });
+}
+
 #[test]
 fn random_versions_of_locked_buckets_converge() {
     // Two locked rivals for the name `d` would stop the stream.
@@ -158,6 +321,7 @@ fn random_versions_of_locked_buckets_converge() {
                 site.lock_new_objects().await;
             }
             let (mut stream, [source, target]) = (create(&sites, true).await, &sites);
+            let mut puts = [BTreeSet::new(), BTreeSet::new()];
             for _ in 0..ROUNDS {
                 let has_outage = source.below(2) == 0;
                 let sending = async {
@@ -165,12 +329,21 @@ fn random_versions_of_locked_buckets_converge() {
                         Box::pin(interrupt(&mut stream, source)).await;
                     }
                 };
-                futures::join!(
+                let (of_source, of_target, ()) = futures::join!(
                     Box::pin(source.add_versions_at_random(keys)),
                     Box::pin(target.add_versions_at_random(keys)),
                     sending,
                 );
+                puts[0].extend(of_source);
+                puts[1].extend(of_target);
                 drain_locked(&mut stream, &sites).await;
+            }
+            // This also covers the changes that were sent before a drain.
+            for (site, puts) in sites.iter().zip(puts).take(locked) {
+                let versions = site.locked().await.into_iter();
+                let kept = BTreeSet::from_iter(versions.map(|(key, info)| (key, info.etag)));
+                assert!(!kept.is_empty());
+                assert_eq!(kept, puts);
             }
         });
     }
