@@ -8,6 +8,10 @@ use crate::view::Keyspace;
 use xxhash_rust::xxh3::Xxh3;
 
 const ABSENT: u32 = u32::MAX;
+/// The digest, the LSN, the keyspace and three lengths.
+const FIXED_BYTES: usize = 29;
+/// Enough for the effects on most rows without inline bytes.
+const BUFFER_BYTES: usize = 512;
 
 pub(crate) fn after(
     digest: u64,
@@ -20,12 +24,13 @@ pub(crate) fn after(
     let small = key.len() + old.map_or(0, <[u8]>::len) + new.map_or(0, <[u8]>::len);
     // Hashing a contiguous buffer is several times faster than hashing a stream of small parts. Large values are
     // streamed.
-    if small <= 2048 {
-        let mut buffer = Vec::with_capacity(small + 29);
+    if small + FIXED_BYTES <= BUFFER_BYTES {
+        let (mut buffer, mut end) = ([0; BUFFER_BYTES], 0);
         parts(digest, lsn, space, key, old, new, |part| {
-            buffer.extend_from_slice(part)
+            buffer[end..end + part.len()].copy_from_slice(part);
+            end += part.len();
         });
-        return xxhash_rust::xxh3::xxh3_64(&buffer);
+        return xxhash_rust::xxh3::xxh3_64(&buffer[..end]);
     }
     let mut hash = Xxh3::new();
     parts(digest, lsn, space, key, old, new, |part| hash.update(part));
@@ -76,12 +81,13 @@ mod tests {
 
     #[test]
     fn large_effects_hash_alike_in_one_piece_and_in_parts() {
-        let value = vec![5u8; 3000];
-        let streamed = after(1, 2, Keyspace::Blocks, b"k", Some(&value), None);
-        let mut whole = Vec::new();
-        parts(1, 2, Keyspace::Blocks, b"k", Some(&value), None, |p| {
-            whole.extend_from_slice(p)
-        });
-        assert_eq!(streamed, xxhash_rust::xxh3::xxh3_64(&whole));
+        for value in (0..3000).map(|bytes| vec![5u8; bytes]) {
+            let streamed = after(1, 2, Keyspace::Blocks, b"k", Some(&value), None);
+            let mut whole = Vec::new();
+            parts(1, 2, Keyspace::Blocks, b"k", Some(&value), None, |p| {
+                whole.extend_from_slice(p)
+            });
+            assert_eq!(streamed, xxhash_rust::xxh3::xxh3_64(&whole));
+        }
     }
 }

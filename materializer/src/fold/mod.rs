@@ -28,8 +28,10 @@ pub(crate) use stage::{PROVISIONAL_LSN, Stage};
 use crate::buckets::StoredBuckets;
 use crate::fold::order::FrameOrder;
 use crate::fold::part::{PartialStore, Storing};
+use crate::fold::stage::Counted;
 use crate::state::{self, row_sum::RowSum};
 use crate::view::{Keyspace, Layer, Layered, Part, Read, Snapshot, Stamp, View, ViewError};
+use dfs_wire::CONTROL_SHARD;
 use dfs_wire::format::FORMAT;
 use dfs_wire::frame::Frame;
 use dfs_wire::v1;
@@ -87,6 +89,8 @@ pub struct Folder {
     row_sum: RowSum,
     storing: Storing,
     records: usize,
+    /// As in [`Stage`], for the earlier records of the frame.
+    counted: Option<Counted>,
     /// The changes of the open batch, if somebody has asked for them.
     changed: Option<Vec<Changed>>,
 }
@@ -112,6 +116,7 @@ impl Folder {
             digest_every,
             has_totals,
             records: 0,
+            counted: None,
             changed: None,
         })
     }
@@ -269,7 +274,12 @@ impl Folder {
         (stage.has_totals, stage.has_buckets) = (self.has_totals, self.has_buckets);
         if let Some(Decoded { record, .. }) = record {
             report(&stage, record, folded)?;
+            stage.counted = self.counted.take();
             kinds::apply(&mut stage, record)?;
+            match stage.counted {
+                Some(all) if lsn == folded.last_lsn => stage.write_counts(CONTROL_SHARD, all)?,
+                so_far => self.counted = so_far,
+            }
             (self.has_totals, self.has_buckets) = (stage.has_totals, stage.has_buckets);
             self.row_sum.add(stage.summed);
             if kinds::is_genesis(record) {
@@ -310,7 +320,8 @@ impl Folder {
         self.stamp != self.base.stamp
     }
 
-    /// Writes the batch and publishes the new state (MATERIALIZER-I1).
+    /// Writes the batch and publishes the new state. A batch never ends within a frame (MATERIALIZER-I1), because later
+    /// records of a frame may read entries that are left out here (FOLD-D2).
     pub fn commit(&mut self) -> Result<Snapshot, ViewError> {
         if self.is_dirty() {
             self.row_sum.write(&mut self.layer, self.stamp.lsn);

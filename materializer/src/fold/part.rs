@@ -88,21 +88,24 @@ impl Storing {
     /// Removes the entries of other stores from a batch. A row that such an entry replaces here is deleted.
     pub(super) fn leave_out(&self, batch: &mut Layer, stored: &dyn Read) -> Result<(), ViewError> {
         let absent = std::mem::take(&mut *self.absent.lock());
+        let mut replaced = Vec::new();
         for space in [Keyspace::Head, Keyspace::History] {
-            for (key, row) in batch.take(space) {
-                let is_foreign = match &row {
-                    Some(row) => slices::is_divided(space, &key, row)?,
-                    None => slices::is_entry(space, &key),
-                };
-                if !is_foreign || self.writes(&key) {
-                    batch.set_owned(space, key, row);
-                } else if space == Keyspace::Head
-                    && !absent.contains(&key)
-                    && stored.get_once(space, &key)?.is_some()
+            batch.retain(space, |key, row| {
+                let is_foreign = slices::is_entry(space, key)
+                    && !self.writes(key)
+                    && row.map_or(Ok(true), |row| slices::is_divided(space, key, row))?;
+                if is_foreign
+                    && space == Keyspace::Head
+                    && !absent.contains(key)
+                    && stored.get_once(space, key)?.is_some()
                 {
-                    batch.set_owned(space, key, None);
+                    replaced.push(key.to_vec());
                 }
-            }
+                Ok(!is_foreign)
+            })?;
+        }
+        for key in replaced {
+            batch.set_owned(Keyspace::Head, key, None);
         }
         Ok(())
     }

@@ -41,8 +41,16 @@ pub(crate) struct Stage<'a> {
     pub(crate) differences: Vec<(Vec<u8>, Difference)>,
     /// The change of the sum of the rows by this record (FOLD-X4c).
     pub(super) summed: u64,
+    /// The changes of the counters of CONTROL. They are written once for each frame, because the fold never reads them.
+    pub(super) counted: Option<Counted>,
     /// The row that was read last. It is usually the row that is written next.
     fetched: Option<Fetched>,
+}
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct Counted {
+    largest_id: u64,
+    entries: i64,
 }
 
 struct Fetched {
@@ -73,6 +81,7 @@ impl<'a> Stage<'a> {
             for_buckets: Vec::new(),
             differences: Vec::new(),
             summed: 0,
+            counted: None,
             fetched: None,
         }
     }
@@ -281,33 +290,36 @@ impl<'a> Stage<'a> {
         self.count(0, entries)
     }
 
-    /// Does both in one write.
+    /// Does both. The caller of the fold writes the result with [`Stage::write_counts`].
     pub(crate) fn count(&mut self, id: u64, entries: i64) -> Result<(), ViewError> {
         if self.is_overlay() {
             return Ok(());
         }
-        let entries = if self.is_in_branch { 0 } else { entries };
+        let counted = self.counted.get_or_insert_default();
+        if !self.is_in_branch {
+            counted.entries += entries;
+        }
         match shard_of_id(id) {
-            CONTROL_SHARD => self.count_in(CONTROL_SHARD, id, entries),
+            CONTROL_SHARD => counted.largest_id = counted.largest_id.max(id),
             shard => {
-                self.count_in(shard, id, 0)?;
-                self.count_in(CONTROL_SHARD, 0, entries)
+                let only_id = Counted {
+                    largest_id: id,
+                    entries: 0,
+                };
+                self.write_counts(shard, only_id)?;
             }
         }
+        Ok(())
     }
 
     /// The counters follow from other rows, so this is no effect.
-    fn count_in(&mut self, shard: u64, id: u64, entries: i64) -> Result<(), ViewError> {
+    pub(super) fn write_counts(&mut self, shard: u64, counted: Counted) -> Result<(), ViewError> {
         let key = keys::counts(shard);
         let before: CountsValue = self.value(Keyspace::Control, &key)?.unwrap_or_default();
-        let counted = CountsValue {
-            largest_id: before.largest_id.max(id),
-            entries: before.entries.saturating_add_signed(entries),
+        let after = CountsValue {
+            largest_id: before.largest_id.max(counted.largest_id),
+            entries: before.entries.saturating_add_signed(counted.entries),
         };
-        self.replace(
-            Keyspace::Control,
-            &key,
-            Some(counted.encode_to_vec().into()),
-        )
+        self.replace(Keyspace::Control, &key, Some(after.encode_to_vec().into()))
     }
 }

@@ -50,13 +50,24 @@ impl Layer {
         writes.map(|(key, value)| (&key[..], value.as_ref()))
     }
 
-    /// Removes and returns all writes of a keyspace.
-    pub(crate) fn take(&mut self, space: Keyspace) -> BTreeMap<Vec<u8>, Option<Bytes>> {
-        let taken = std::mem::take(&mut self.spaces[space as usize]);
-        for (key, value) in &taken {
-            self.bytes -= key.len() + value.as_ref().map_or(0, Bytes::len);
-        }
-        taken
+    /// Removes the writes of a keyspace for which `stays` returns false. A write for which it fails stays.
+    pub(crate) fn retain(
+        &mut self,
+        space: Keyspace,
+        mut stays: impl FnMut(&[u8], Option<&Bytes>) -> Result<bool, ViewError>,
+    ) -> Result<(), ViewError> {
+        let mut outcome = Ok(());
+        self.spaces[space as usize].retain(|key, value| {
+            let is_kept = stays(key, value.as_ref()).unwrap_or_else(|error| {
+                outcome = Err(error);
+                true
+            });
+            if !is_kept {
+                self.bytes -= key.len() + value.as_ref().map_or(0, Bytes::len);
+            }
+            is_kept
+        });
+        outcome
     }
 
     pub fn is_empty(&self) -> bool {

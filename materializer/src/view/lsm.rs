@@ -28,7 +28,7 @@ use super::{merged, progress};
 use bytes::Bytes;
 use cache_share::CacheShare;
 use dfs_env::{DiskFailure, drop_on_thread, hold_thread};
-use fjall::{AbstractTree, Database, PersistMode, Readable};
+use fjall::{AbstractTree, Database, OwnedWriteBatch, PersistMode, Readable};
 use open_snapshots::OpenSnapshots;
 use opening::open_whole;
 use parking_lot::{Mutex, MutexGuard};
@@ -265,7 +265,8 @@ impl LsmView {
             let stamped = |space| (space, Bytes::from_static(STAMP_KEY), Some(stamp.encode()));
             writes.extend(Keyspace::ALL.map(stamped));
         }
-        let mut batch = self.store.database.batch();
+        let batch = OwnedWriteBatch::with_capacity(self.store.database.clone(), writes.len());
+        let mut batch = batch.durability(Some(PersistMode::Buffer));
         for (space, key, value) in writes {
             let space = &self.store.spaces[space as usize];
             match value {
