@@ -32,7 +32,8 @@ pub(crate) struct FramePlace {
 pub(crate) trait LaneWriter: Send + Sync {
     fn trail(&self) -> &Trail;
     /// Appends a checked draft. `cost` bytes of the window are reserved for it until it is cut.
-    fn push(&self, draft: Draft) -> Result<Ticket, Refusal>;
+    /// `beside` is as in [`Appender::try_append_beside`].
+    fn push(&self, draft: Draft, beside: Option<u64>) -> Result<Ticket, Refusal>;
     fn in_flight(&self) -> InFlight;
     fn units_with_space(&self) -> UnitsWithSpace;
     /// The last appender was dropped. Records that are not cut yet are still completed.
@@ -145,25 +146,37 @@ impl Appender {
         check(&draft)?;
         let permit = self.window.0.acquire_many(cost(&draft.record) as u32).await;
         let Ok(permit) = permit else {
-            return self.writer.push(draft);
+            return self.writer.push(draft, None);
         };
-        let ticket = self.writer.push(draft)?;
+        let ticket = self.writer.push(draft, None)?;
         permit.forget();
         Ok(ticket)
     }
 
     /// Like `append`, but returns the draft instead of waiting.
     pub fn try_append(&self, draft: Draft) -> Result<Result<Ticket, Draft>, Refusal> {
+        self.try_append_beside(draft, None)
+    }
+
+    /// Like `try_append`, but the record must share a frame with the record whose [`Ticket::nth`] is `beside` (LOG-A7).
+    ///
+    /// # Errors
+    /// CONFLICT: that frame is frozen, or cannot take the draft. Nothing is appended.
+    pub fn try_append_beside(
+        &self,
+        draft: Draft,
+        beside: Option<u64>,
+    ) -> Result<Result<Ticket, Draft>, Refusal> {
         check(&draft)?;
         let Ok(permit) = self.window.0.try_acquire_many(cost(&draft.record) as u32) else {
             let ended = self.window.0.is_closed();
             return if ended {
-                self.writer.push(draft).map(Ok)
+                self.writer.push(draft, beside).map(Ok)
             } else {
                 Ok(Err(draft))
             };
         };
-        let ticket = self.writer.push(draft)?;
+        let ticket = self.writer.push(draft, beside)?;
         permit.forget();
         Ok(Ok(ticket))
     }

@@ -126,6 +126,10 @@ impl Machine {
         }
     }
 
+    pub(crate) fn tail(&self) -> &Tail {
+        &self.tail
+    }
+
     /// Takes a record. Returns true if there is something new to send.
     pub(crate) fn push(&mut self, draft: Draft) -> (Ticket, bool) {
         let was_due = self.is_due();

@@ -343,12 +343,13 @@ impl LaneWriter for Writer {
         &self.trail
     }
 
-    fn push(&self, draft: Draft) -> Result<Ticket, Refusal> {
+    fn push(&self, draft: Draft, beside: Option<u64>) -> Result<Ticket, Refusal> {
         let mut state = self.state.lock();
         let lane = state
             .lanes
             .get_mut(&self.trail.last())
             .expect("lanes of a memory log go on");
+        lane.tail.check_beside(&draft, beside)?;
         lane.in_flight.records += 1;
         lane.in_flight.bytes += draft.record.len() as u64;
         let ticket = lane.tail.push(draft, &mut lane.frozen);

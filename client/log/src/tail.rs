@@ -6,7 +6,7 @@ use bytes::Bytes;
 use dfs_rpc::trace::{FRAME_REQUESTS_MAX, TraceContext};
 use dfs_wire::frame::{Frame, FrameDraft, Order};
 use dfs_wire::limits::{FRAME_BODY_BYTES, FRAME_RECORDS_MAX};
-use dfs_wire::v1;
+use dfs_wire::{Code, Refusal, v1};
 
 use crate::appender::{FrameOutcome, Ticket, cost};
 use crate::outcome::Outcome;
@@ -89,6 +89,19 @@ impl Tail {
 
     pub(crate) fn has_open(&self) -> bool {
         self.open.is_some()
+    }
+
+    /// LOG-A7: refuses if the next push would not put the draft into the frame of the record with this number.
+    pub(crate) fn check_beside(&self, draft: &Draft, beside: Option<u64>) -> Result<(), Refusal> {
+        let Some(nth) = beside else {
+            return Ok(());
+        };
+        let open_records = self.before + self.end_idx..self.before + self.pushed_idx();
+        if open_records.contains(&nth) && self.open.as_ref().is_some_and(|it| it.takes(draft)) {
+            return Ok(());
+        }
+        let why = "the frame of the earlier record cannot take it";
+        Err(Refusal::new(Code::Conflict, "record", why))
     }
 
     /// Adds the draft at the end. Frames that cannot take it are frozen first.

@@ -270,12 +270,13 @@ impl Lane {
         self.wake();
     }
 
-    pub(super) fn push(&self, draft: Draft) -> Result<Ticket, Refusal> {
+    pub(super) fn push(&self, draft: Draft, beside: Option<u64>) -> Result<Ticket, Refusal> {
         let (ticket, new, missed) = {
             let mut state = self.state.lock();
             if let Some(refusal) = &state.ended {
                 return Err(refusal.clone());
             }
+            state.machine.tail().check_beside(&draft, beside)?;
             let (ticket, new) = state.machine.push(draft);
             (ticket, new, new && state.machine.misses_a_unit())
         };

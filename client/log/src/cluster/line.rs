@@ -302,11 +302,11 @@ impl LaneWriter for Line {
         &self.trail
     }
 
-    fn push(&self, draft: Draft) -> Result<Ticket, Refusal> {
+    fn push(&self, draft: Draft, beside: Option<u64>) -> Result<Ticket, Refusal> {
         let state = self.state.lock();
         match (&state.ended, &state.lane) {
             (Some(refusal), _) => Err(refusal.clone()),
-            (None, Some(lane)) => lane.push(draft),
+            (None, Some(lane)) => lane.push(draft, beside),
             (None, None) => Err(Refusal::new(Code::State, "lane", "it is not open yet")),
         }
     }

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use dfs_wire::limits::{FRAME_RECORDS_MAX, RECORD_BYTES_MAX};
+use dfs_wire::limits::{FRAME_BODY_BYTES, FRAME_RECORDS_MAX, RECORD_BYTES_MAX};
 use dfs_wire::{Code, Tag, v1};
 use futures::future::{join, join_all};
 
@@ -25,6 +25,7 @@ pub struct Rig {
 pub async fn run(rig: &Rig) {
     both_lanes_merge_into_one_order(rig).await;
     only_equal_records_share_a_frame(rig).await;
+    a_record_joins_the_frame_of_an_earlier_one_or_is_refused(rig).await;
     frames_of_a_term_are_counted(rig).await;
     a_follower_gets_its_tags_and_hears_how_far_it_is_complete(rig).await;
     a_follower_that_begins_inside_a_frame_gets_all_of_it(rig).await;
@@ -181,6 +182,29 @@ async fn only_equal_records_share_a_frame(rig: &Rig) {
             assert_eq!(header.privileged, draft.privileged);
         }
     }
+}
+
+/// LOG-A7. No other task runs between the calls that do not wait.
+async fn a_record_joins_the_frame_of_an_earlier_one_or_is_refused(rig: &Rig) {
+    let appender = rig.one.appender(rig.owner_one).await.unwrap();
+    let from = next_lsn(&rig.one).await;
+    let beside = |draft, nth| appender.try_append_beside(draft, nth).map(Result::unwrap);
+    let assert_refused = |draft, nth| {
+        let code = beside(draft, Some(nth)).err().map(|it| it.code());
+        assert_eq!(code, Some(Code::Conflict));
+    };
+    let first = beside(draft(2, "first"), None).unwrap().nth();
+    assert_refused(draft(3, "other tag"), first);
+    assert_refused(draft(2, &"x".repeat(FRAME_BODY_BYTES)), first);
+    assert_refused(draft(2, "no such record"), first + 1);
+    let second = beside(draft(2, "second"), Some(first)).unwrap();
+    let last = second.await.unwrap().lsn;
+    let later = beside(draft(2, "later"), None).unwrap();
+    assert_refused(draft(2, "too late"), first);
+    assert_eq!(later.await.unwrap().lsn, last + 1);
+    let frames = read_between(&rig.one, true, &[], from, last).await;
+    assert_eq!(frames[0].frame.records().unwrap(), ["first", "second"]);
+    assert_eq!(appender.in_flight().bytes, 0);
 }
 
 async fn frames_of_a_term_are_counted(rig: &Rig) {
