@@ -9,6 +9,7 @@ use dfs_wire::Refusal;
 
 use super::config::TURN;
 use super::hub::{Command, RoleHub, Standing};
+use super::lanes::NewRecord;
 use super::open::view_failed;
 use super::requester::Requester;
 use super::shard_loop::ShardLoop;
@@ -26,15 +27,19 @@ impl ShardLoop {
             Action::Answer(requester, outcome) => requester.tell(outcome),
             Action::Append {
                 lane,
+                beside,
                 op,
                 is_awaited,
                 draft,
             } => {
+                let record = NewRecord {
+                    lane,
+                    beside,
+                    draft,
+                };
                 let appended = match op {
-                    Some((id, trace)) => {
-                        self.traces.append(&mut self.lanes, lane, id, trace, draft)
-                    }
-                    None => self.lanes.append(lane, draft, is_awaited),
+                    Some((id, trace)) => self.traces.append(&mut self.lanes, id, trace, record),
+                    None => self.lanes.append(record, is_awaited),
                 };
                 return Some(Input::Appended(appended));
             }

@@ -23,6 +23,14 @@ struct Writer {
     awaited: VecDeque<Ticket>,
 }
 
+/// A record for one of the lanes.
+pub(super) struct NewRecord {
+    pub(super) lane: Lane,
+    /// As in [`Appender::try_append_beside`].
+    pub(super) beside: Option<u64>,
+    pub(super) draft: Draft,
+}
+
 impl Lanes {
     pub(super) fn add(&mut self, appender: Appender) -> Lane {
         self.last += 1;
@@ -57,14 +65,19 @@ impl Lanes {
         appender.is_some_and(|appender| !appender.units_with_space().is_enough())
     }
 
-    pub(super) fn append(&mut self, lane: Lane, draft: Draft, is_awaited: bool) -> Appended {
+    pub(super) fn append(&mut self, record: NewRecord, is_awaited: bool) -> Appended {
+        let NewRecord {
+            lane,
+            beside,
+            draft,
+        } = record;
         let writer = self.known.iter_mut().find(|writer| writer.lane == lane);
         let open = writer.and_then(|it| Some((it.appender.as_ref()?, &mut it.awaited)));
         let Some((appender, awaited)) = open else {
             let why = "this replica has closed it";
             return Appended::Refused(Refusal::new(Code::State, "the lane", why));
         };
-        match appender.try_append(draft) {
+        match appender.try_append_beside(draft, beside) {
             Ok(Ok(ticket)) => {
                 let nth = ticket.nth();
                 if is_awaited {
@@ -73,6 +86,7 @@ impl Lanes {
                 Appended::Taken { nth }
             }
             Ok(Err(_full)) => Appended::Full,
+            Err(why) if beside.is_some() && why.code() == Code::Conflict => Appended::Apart,
             Err(refusal) => Appended::Refused(refusal),
         }
     }

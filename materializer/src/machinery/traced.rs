@@ -2,12 +2,11 @@
 use std::collections::BTreeMap;
 
 use dfs_env::Env;
-use dfs_log::Draft;
 use dfs_rpc::trace::{Span, TraceContext, Who};
 use tokio::time::Instant;
 
-use super::lanes::Lanes;
-use crate::shard::{Appended, Lane, OpId, Step};
+use super::lanes::{Lanes, NewRecord};
+use crate::shard::{Appended, OpId, Step};
 
 pub(super) struct Traces {
     pub(super) env: Env,
@@ -46,25 +45,24 @@ impl Traces {
     pub(super) fn append(
         &mut self,
         lanes: &mut Lanes,
-        lane: Lane,
         id: OpId,
         trace: Option<TraceContext>,
-        mut draft: Draft,
+        mut record: NewRecord,
     ) -> Appended {
         if trace.is_none() {
-            return lanes.append(lane, draft, true);
+            return lanes.append(record, true);
         }
-        let log_lane = lanes.log_lane(lane);
+        let log_lane = lanes.log_lane(record.lane);
         let span = Span::begin(&self.env, trace, "materializer.append", self.who)
             .with("shard", self.shard)
-            .with("term", draft.order.map_or(0, |(_, term)| term))
+            .with("term", record.draft.order.map_or(0, |(_, term)| term))
             .with("lane", log_lane);
         span.waits_for(|| format!("a cut of lane {log_lane}"));
-        draft.trace = span.context();
-        let appended = lanes.append(lane, draft, true);
+        record.draft.trace = span.context();
+        let appended = lanes.append(record, true);
         match appended {
             Appended::Taken { .. } => _ = self.current.insert(id, span),
-            Appended::Full => span.discard(),
+            Appended::Full | Appended::Apart => span.discard(),
             Appended::Refused(_) => drop(span),
         }
         appended

@@ -1,5 +1,5 @@
 //! Adds to a record the entries that its fold reads, for the materializers that do not store them (FOLD-D2).
-use super::{Planned, Planning, Unplanned, draft};
+use super::{PlanId, Planned, Planning, Unplanned, draft};
 use crate::fold::kinds;
 use crate::slices::walk_ahead;
 use crate::state::rows::{self, Row};
@@ -22,29 +22,48 @@ pub(crate) fn is_due(planning: Planning<'_>) -> Result<bool, Unplanned> {
     Ok(slices::are_used(&planning.overlay.over(planning.folded))?)
 }
 
-/// Completes the bytes of a record. It must be the next one that this planner appends.
-pub(crate) fn add(planning: Planning<'_>, planned: &mut Planned) -> Result<(), Unplanned> {
+/// The entries that the fold of a record reads.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Needed {
+    pub(crate) carried: v1::CarriedEntries,
+    /// The oldest plan in flight whose entries it reads. They have no LSN yet, so they cannot be carried. But each fold has
+    /// all writes of the frame that it is folding, so the record must get the same frame as this plan.
+    pub(crate) beside: Option<PlanId>,
+}
+
+/// The version of a divided entry that a record will find.
+enum Version {
+    Folded(Row<Bytes>),
+    InFlight(PlanId),
+}
+
+/// Completes the bytes of a record, and returns [`Needed::beside`]. It must be the next record that this planner appends.
+pub(crate) fn add(
+    planning: Planning<'_>,
+    planned: &mut Planned,
+) -> Result<Option<PlanId>, Unplanned> {
     let kinds = planned.record.mutations.iter();
-    let carried = entries(planning, kinds.filter_map(|it| it.kind.as_ref()))?;
+    let Needed { carried, beside } = entries(planning, kinds.filter_map(|it| it.kind.as_ref()))?;
     if !carried.entries.is_empty() {
         planned.encoded = [&planned.encoded[..], &carried.encode_to_vec()]
             .concat()
             .into();
     }
-    Ok(draft::check_size("the change is too large", planned)?)
+    draft::check_size("the change is too large", planned)?;
+    Ok(beside)
 }
 
 /// Returns the bytes that these mutations take in a record, with their entries.
 pub(super) fn bytes(planning: Planning<'_>, kinds: &[Kind]) -> Result<usize, Unplanned> {
     let own: usize = kinds.iter().map(Kind::encoded_len).sum();
-    Ok(own + entries(planning, kinds.iter())?.encoded_len())
+    Ok(own + entries(planning, kinds.iter())?.carried.encoded_len())
 }
 
 pub(crate) fn entries<'a>(
     planning: Planning<'_>,
     kinds: impl Iterator<Item = &'a Kind>,
-) -> Result<v1::CarriedEntries, Unplanned> {
-    let (mut by_key, mut first_error) = (BTreeMap::new(), Ok(()));
+) -> Result<Needed, Unplanned> {
+    let (mut by_key, mut writers, mut first_error) = (BTreeMap::new(), Vec::new(), Ok(()));
     for kind in kinds {
         if let Kind::TotalsCounted(count) = kind {
             by_key.extend(counted(planning, *count)?);
@@ -52,7 +71,9 @@ pub(crate) fn entries<'a>(
         for (parent, name) in named(kind).into_iter().flatten() {
             let key = keys::entry(kind.branch(), parent, name);
             match before(planning, kind.branch(), &key) {
-                Ok(row) => by_key.extend(row.map(|row| (key.into(), row))),
+                Ok(Some(Version::Folded(row))) => _ = by_key.insert(key.into(), row),
+                Ok(Some(Version::InFlight(ticket))) => writers.push(ticket),
+                Ok(None) => {}
                 // The loop continues, so that all missing entries are fetched together (FOLD-D4).
                 Err(error) => first_error = first_error.and(Err(error)),
             }
@@ -68,7 +89,10 @@ pub(crate) fn entries<'a>(
         is_inherited: !keys::is_of_main_tree(&key),
     };
     let entries = by_key.into_iter().map(entry).collect();
-    Ok(v1::CarriedEntries { entries })
+    Ok(Needed {
+        carried: v1::CarriedEntries { entries },
+        beside: writers.into_iter().min(),
+    })
 }
 
 /// Returns the entries that the fold of a mutation reads or writes, unless they are those of directories.
@@ -120,7 +144,7 @@ fn named(kind: &Kind) -> [Option<(u64, &Bytes)>; 2] {
 }
 
 /// Returns the row that the record will find at this key, if only some stores have it.
-fn before(planning: Planning<'_>, tree: u64, key: &[u8]) -> Result<Option<Row<Bytes>>, Unplanned> {
+fn before(planning: Planning<'_>, tree: u64, key: &[u8]) -> Result<Option<Version>, Unplanned> {
     let (head, overlay) = (Keyspace::Head, planning.overlay);
     if !keys::is_entry(key) {
         return Ok(None);
@@ -138,13 +162,10 @@ fn before(planning: Planning<'_>, tree: u64, key: &[u8]) -> Result<Option<Row<By
         let branch = planning.branch(tree)?;
         return Ok(branch
             .is_some_and(|it| row.lsn <= it.fork_lsn)
-            .then_some(row));
+            .then_some(Version::Folded(row)));
     }
-    // A row in flight has no LSN yet.
-    match overlay.writer(head, key) {
-        Some(ticket) => Err(Unplanned::Blocked(ticket)),
-        None => Ok(Some(row)),
-    }
+    let writer = overlay.writer(head, key);
+    Ok(Some(writer.map_or(Version::Folded(row), Version::InFlight)))
 }
 
 /// Returns the entries that a count passes, with only the fields that it adds up.

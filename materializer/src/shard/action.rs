@@ -18,6 +18,8 @@ pub(crate) enum Action<A> {
     /// Appends a record. The result is the next input ([`super::Input::Appended`]).
     Append {
         lane: Lane,
+        /// The number of an earlier record whose frame it must share (LOG-A7).
+        beside: Option<u64>,
         op: Option<(OpId, Option<TraceContext>)>,
         /// Makes the machinery report in the next turn if the lane is lost.
         is_awaited: bool,

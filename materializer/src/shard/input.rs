@@ -93,6 +93,8 @@ pub(crate) enum Appended {
     Taken { nth: u64 },
     /// The window is full.
     Full,
+    /// The record cannot join the frame that it must share (LOG-A7).
+    Apart,
     /// The lane is lost (STATE).
     Refused(Refusal),
 }

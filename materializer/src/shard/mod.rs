@@ -65,7 +65,7 @@ pub use snapshots::SnapshotPolicy;
 use crate::control::Control;
 use crate::control::session_leases::Now;
 use crate::failure::Failure;
-use crate::plan::Planned;
+use crate::plan::{PlanId, Planned};
 use crate::slices::Borrowed;
 use crate::state::{self, Term};
 use crate::view::{Snapshot, ViewError};
@@ -162,6 +162,8 @@ enum Appending {
         op: OpId,
         planned: Planned,
         pending_answer: PendingAnswer,
+        /// The plan whose frame it must share (FOLD-D2).
+        beside: Option<PlanId>,
     },
     TermStarted(Lane),
     Digest {

@@ -63,13 +63,21 @@ impl Records {
         self.in_flight.front()
     }
 
+    fn of(&self, ticket: PlanId) -> Option<&InFlight> {
+        let place = self.in_flight.binary_search_by_key(&ticket, |it| it.ticket);
+        self.in_flight.get(place.ok()?)
+    }
+
     /// Returns the request whose plan this is, while it is in flight.
     pub(crate) fn op_of(&self, ticket: PlanId) -> Option<OpId> {
-        let place = self
-            .in_flight
-            .binary_search_by_key(&ticket, |it| it.ticket)
-            .ok()?;
-        Some(self.in_flight[place].op)
+        self.of(ticket).map(|it| it.op)
+    }
+
+    /// Returns the number of the record of a plan that the overlay has.
+    pub(crate) fn nth_of(&self, ticket: PlanId) -> u64 {
+        self.of(ticket)
+            .expect("FOLD-P1: the overlay has only plans in flight")
+            .nth
     }
 
     /// Returns the newest plan whose record was appended.

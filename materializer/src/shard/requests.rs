@@ -327,12 +327,15 @@ impl<A> Requests<A> {
         found.map(|(ticket, _)| *ticket)
     }
 
-    /// The record of the plan is folded. Requests that waited for it are planned next, in the order of arrival.
+    /// The record of the plan is folded. Requests that waited for it are planned next, in the order of arrival. They do not
+    /// pass older ones at the front of the queue, which may have waited for an earlier record of the same frame.
     pub(crate) fn unblock(&mut self, ticket: PlanId) {
         let mut waiting = self.blocked.remove(&ticket).unwrap_or_default();
         waiting.sort_unstable();
-        for id in waiting.into_iter().rev() {
-            self.queue.push_front(id);
+        let mut place = 0;
+        for id in waiting {
+            place += self.queue.range(place..).take_while(|it| **it < id).count();
+            self.queue.insert(place, id);
         }
     }
 
@@ -454,6 +457,20 @@ mod tests {
         requests.block(all[0], PlanId(1));
         requests.unblock(PlanId(1));
         assert!(std::iter::from_fn(|| requests.next()).eq(all));
+    }
+
+    #[test]
+    fn requests_keep_their_order_if_they_wait_for_different_records_of_a_frame() {
+        let mut requests = Requests::new();
+        let blocked = [1, 2, 1, 3, 2].map(|ticket| {
+            let id = requests.add(arrival());
+            requests.block(id, PlanId(ticket));
+            id
+        });
+        let newest = requests.submit(arrival());
+        (1..=3).for_each(|ticket| requests.unblock(PlanId(ticket)));
+        let planned = std::iter::from_fn(|| requests.next());
+        assert!(planned.eq(blocked.into_iter().chain([newest])));
     }
 
     #[test]

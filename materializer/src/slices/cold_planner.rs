@@ -38,7 +38,7 @@ pub(crate) fn check(
     };
     let complete = |planning: Planning<'_>, ids: &mut Ids| {
         let mut planned = plan(planning, ids)?;
-        carry::add(planning, &mut planned).map(|()| planned)
+        carry::add(planning, &mut planned).map(|beside| (planned, beside))
     };
     let mut ids = alone.ids.clone();
     for fetches in 0..FETCHES_MAX {

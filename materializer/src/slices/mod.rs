@@ -25,6 +25,8 @@ pub(crate) mod cold_planner;
 #[cfg(test)]
 pub(crate) mod counted;
 #[cfg(test)]
+mod same_frame_tests;
+#[cfg(test)]
 pub(crate) mod shadow;
 #[cfg(test)]
 mod tests;

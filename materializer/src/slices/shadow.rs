@@ -81,7 +81,9 @@ impl Shadow {
             folded: self.whole.snapshot(),
         };
         let kinds = record.mutations.iter().flat_map(|it| &it.kind);
-        let carried = carry::entries(planning, kinds.filter(|_| !self.forgets)).unwrap();
+        let carried = carry::entries(planning, kinds.filter(|_| !self.forgets))
+            .unwrap()
+            .carried;
         let draft = FrameDraft {
             tags: frame.frame.header.tags.clone(),
             guards: frame.frame.header.guards.clone(),

@@ -4,7 +4,7 @@ use super::shadow::{Shadow, without};
 use super::{Borrowed, RecentPages, ReplacedEntries, Sizes, joined, page, page_with};
 use crate::alone::{Alone, inline, make, op, path, put};
 use crate::fold::{FoldFrame, Folder, PartChange};
-use crate::plan::{PlanId, Planning, Unplanned, carry, pins_tests};
+use crate::plan::{PlanId, Planning, carry, pins_tests};
 use crate::state::{ROOT_INODE, keys, scan_at, slices};
 use crate::view::{
     KeySet, Keyspace, Lender, LsmView, Part, Read, STAMP_KEY, Snapshot, ViewError, Wanted, all_keys,
@@ -492,7 +492,7 @@ fn a_record_for_many_entries_asks_for_all_of_them_at_once() {
 }
 
 #[test]
-fn a_change_waits_for_the_version_that_it_has_to_carry() {
+fn a_change_carries_only_a_version_that_is_folded() {
     let (mut alone, write) = (Alone::in_format(FORMAT), op(put("f", inline(b"one"))));
     let first = alone.plan(&write, None, None).unwrap();
     let lsn = alone.fly(first);
@@ -501,9 +501,9 @@ fn a_change_waits_for_the_version_that_it_has_to_carry() {
         let (overlay, folded) = (&alone.overlay, alone.snapshot());
         carry::add(Planning { overlay, folded }, &mut second)
     };
-    assert_eq!(add(&alone), Err(Unplanned::Blocked(PlanId(lsn))));
+    assert_eq!(add(&alone), Ok(Some(PlanId(lsn))));
     alone.land_all();
-    assert_eq!(add(&alone), Ok(()));
+    assert_eq!(add(&alone), Ok(None));
     let carried = v1::CarriedEntries::decode(second.encoded.clone()).unwrap();
     assert_eq!(
         carried.entries.iter().map(|it| it.lsn).collect::<Vec<_>>(),

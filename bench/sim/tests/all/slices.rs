@@ -2,11 +2,15 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
 use bytes::Bytes;
-use dfs_fs::{Address, Code, Fs, Refusal, UndoFilter, UndoTarget, When, WriteOptions, source_of};
+use dfs_fs::{
+    Address, AppendOptions, Code, Fs, Refusal, UndoFilter, UndoTarget, When, WriteOptions,
+    source_of,
+};
 use dfs_node::roles::view::{Keyspace, Read, View};
 use dfs_sim::{FIRST_SEED_WITH_SLICES, Options, Processes, quiet_with, run};
 use dfs_wire::v1;
 use futures::future::join_all;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -102,6 +106,35 @@ fn each_store_has_its_share_of_one_directory_and_the_history_moves_with_it() {
             assert_sizes(&fs, When::Head, BYTES + 1).await;
             assert_sizes(&fs, When::Lsn(first), BYTES).await;
             fs.take_snapshot().await.unwrap();
+        }
+        assert_same_digests(&processes).await;
+    });
+}
+
+#[test]
+fn concurrent_changes_of_one_file_share_commits() {
+    const LINES: usize = 20;
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        divided(&processes, &fs, 1).await;
+        let (path, fs) = (&at("d/file-000"), &fs);
+        let append = |line: usize| async move {
+            let (source, options) = (source_of(format!("{line:02}\n")), AppendOptions::default());
+            let committed = Box::pin(fs.append(path, source, options)).await.unwrap();
+            (committed.lsn, committed.log_time_us, line)
+        };
+        // The changes of an empty file fit into one frame, and those of a larger one need several.
+        for (bytes, commits) in [(0, 1..=2), (8000, 3..=LINES / 2)] {
+            put(fs, 0, bytes).await.unwrap();
+            let mut done = join_all((0..LINES).map(append)).await;
+            done.sort_unstable();
+            let times = BTreeSet::from_iter(done.iter().map(|(_, time_us, _)| time_us));
+            assert!(commits.contains(&times.len()), "{done:?}");
+            let mut expected = vec![7; bytes];
+            for (lsn, _, line) in done {
+                expected.extend(format!("{line:02}\n").bytes());
+                let reading = fs.read(path, When::Lsn(lsn), None).await.unwrap();
+                assert_eq!(reading.collect().await.unwrap(), expected);
+            }
         }
         assert_same_digests(&processes).await;
     });

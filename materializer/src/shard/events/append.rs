@@ -1,4 +1,5 @@
 //! Appends a record to the lane of the term, if there is space for it (FOLD-P0, P1).
+use super::borrow::Complete;
 use crate::control::Duty;
 use crate::failure::Failure;
 use crate::plan::{PlanId, Planned};
@@ -35,9 +36,9 @@ impl<A> Shard<A> {
         if let Some(no_room) = self.want_of_room(is_privileged) {
             return self.refuse_for_room(id, no_room);
         }
-        if !self.add_entries(id, &mut planned) {
+        let Some(Complete { beside }) = self.add_entries(id, &mut planned) else {
             return;
-        }
+        };
         let Some(primary) = self.node_role.primary() else {
             return;
         };
@@ -69,9 +70,11 @@ impl<A> Shard<A> {
             op: id,
             planned,
             pending_answer,
+            beside,
         });
         self.act(Action::Append {
             lane,
+            beside: beside.map(|ticket| self.records.nth_of(ticket)),
             op: Some((id, trace)),
             is_awaited: true,
             draft,
@@ -103,18 +106,27 @@ impl<A> Shard<A> {
                 op,
                 planned,
                 pending_answer,
-            }) => self.record_appended(op, &planned, pending_answer, outcome),
+                beside,
+            }) => match (outcome, beside) {
+                (Appended::Apart, Some(ticket)) => {
+                    self.wait_for_version(op, &planned, ticket);
+                    Ok(())
+                }
+                (outcome, _) => self.record_appended(op, &planned, pending_answer, outcome),
+            },
             Some(Appending::TermStarted(lane)) => {
                 match outcome {
                     Appended::Taken { .. } => self.node_role = NodeRole::Candidate(lane),
-                    Appended::Full | Appended::Refused(_) => self.act(Action::ForgetLane(lane)),
+                    Appended::Full | Appended::Apart | Appended::Refused(_) => {
+                        self.act(Action::ForgetLane(lane))
+                    }
                 }
                 Ok(())
             }
             Some(Appending::Digest { lane, lsn }) => {
                 match outcome {
                     Appended::Taken { .. } => self.digests.told_lsn = Some(lsn),
-                    Appended::Full => {}
+                    Appended::Full | Appended::Apart => {}
                     Appended::Refused(_) if self.digests.lane == Some(lane) => {
                         self.digests.lane = None; // it is lost, and the next turn opens another
                         self.act(Action::ForgetLane(lane));
@@ -136,7 +148,7 @@ impl<A> Shard<A> {
     ) -> Result<(), Failure> {
         let nth = match outcome {
             Appended::Taken { nth } => nth,
-            Appended::Full => {
+            Appended::Full | Appended::Apart => {
                 self.hold(id);
                 return Ok(());
             }

@@ -1,9 +1,15 @@
 //! Lets a request wait for entries of other stores, and gives its record those that the fold needs (FOLD-D2, FOLD-D4).
-use crate::plan::{Planned, Planning, Unplanned, carry};
+use crate::plan::{PlanId, Planned, Planning, Unplanned, carry};
 use crate::shard::requests::{OpId, Work};
 use crate::shard::{Shard, Task};
 use crate::slices::Fetch;
 use dfs_wire::{Refusal, v1};
+
+/// A record that can be appended.
+pub(super) struct Complete {
+    /// As in [`carry::Needed`].
+    pub(super) beside: Option<PlanId>,
+}
 
 impl<A> Shard<A> {
     /// Returns true if the last plan has lacked entries. The request is planned again when they are here.
@@ -48,32 +54,34 @@ impl<A> Shard<A> {
         }
     }
 
-    /// Completes the record that is appended next. Returns false if the request waits instead, or is refused.
-    pub(super) fn add_entries(&mut self, id: OpId, planned: &mut Planned) -> bool {
-        let Some(primary) = self.node_role.primary() else {
-            return false;
-        };
+    /// Completes the record that is appended next. Returns `None` if the request waits instead, or is refused.
+    pub(super) fn add_entries(&mut self, id: OpId, planned: &mut Planned) -> Option<Complete> {
         let planning = Planning {
-            overlay: &primary.overlay,
+            overlay: &self.node_role.primary()?.overlay,
             folded: &self.folded,
         };
         let added = match carry::is_due(planning) {
-            Ok(false) => return true,
+            Ok(false) => return Some(Complete { beside: None }),
             due => due.and_then(|_| carry::add(planning, planned)),
         };
         if self.waits_for_entries(id) {
-            return false;
+            return None;
         }
         match added {
-            Ok(()) => return true,
-            // Later plans would keep a count waiting for ever, and the next step of a stream would overtake this one.
-            Err(Unplanned::Blocked(_)) if planned.prepares || self.step_of(id).is_some() => {
-                self.hold(id);
-            }
-            Err(Unplanned::Blocked(ticket)) => self.wait_for_plan(id, ticket),
+            Ok(beside) => return Some(Complete { beside }),
+            Err(Unplanned::Blocked(ticket)) => self.wait_for_version(id, planned, ticket),
             Err(Unplanned::Refused(refusal)) => self.refuse(id, refusal),
         }
-        false
+        None
+    }
+
+    /// Plans a request again when the entries that its record needs are folded.
+    pub(super) fn wait_for_version(&mut self, id: OpId, planned: &Planned, ticket: PlanId) {
+        // Later plans would keep a count waiting for ever, and the next step of a stream would overtake this one.
+        match planned.prepares || self.step_of(id).is_some() {
+            true => self.hold(id),
+            false => self.wait_for_plan(id, ticket),
+        }
     }
 
     /// Records a map of slices that a task of this node has chosen.

@@ -118,6 +118,7 @@ impl<A> Shard<A> {
         self.appending = Some(Appending::TermStarted(lane));
         self.act(Action::Append {
             lane,
+            beside: None,
             op: None,
             is_awaited: true,
             draft,

@@ -62,6 +62,7 @@ impl<A> Shard<A> {
         self.appending = Some(Appending::Digest { lane, lsn: newest });
         self.act(Action::Append {
             lane,
+            beside: None,
             op: None,
             is_awaited: false,
             draft,
