@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures clusters with several shards, splits and merges one under load, and divides a cluster of a released build.
 
-    bench/acceptance/shards.py [DFSCTL] [--released OLD] [--only costs|split|released]     (DFSCTL: target/release/dfsctl)
+    bench/acceptance/shards.py [DFSCTL] [--released OLD] [--only costs|growth|split|released]     (DFSCTL: target/release/dfsctl)
 
 costs:    Eight materializers lead 1, 2, 4 and 8 shards, while one client for each of eight directories makes entries.
           It prints the rate, the CPU of all materializers and of the busiest one, the requests and records for each entry,
@@ -10,6 +10,8 @@ costs:    Eight materializers lead 1, 2, 4 and 8 shards, while one client for ea
           The entries are directories, which slices do not divide, so use `--slice-copies` with `--file-bytes`.
           With `--grow`, the cluster has only as many materializers as shards, so their shares of the slices shrink.
           `bench/load/compare.py` compares one shard with an older build.
+growth:   Eight materializers store two copies of each slice, while a tree of small files grows steadily. It prints how much
+          they have copied from each other, and how much their shares differ. It takes ten minutes, and runs only with `--only`.
 split:    A shard with `--files` files is split and merged under load. No request may fail. It prints the longest time
           between two changes of one writer, from the log.
 released: The released build writes a cluster. This build opens it and splits it into eight shards. All earlier states must
@@ -113,6 +115,12 @@ def requests(cluster, for_slices=False):
     return sum(value for labels, value in figures if ('kind="slices"' in labels) == for_slices)
 
 
+def copied_part(cluster, slices):
+    """Returns the bytes that materializers have copied to gain slices, as a part of all that they store."""
+    figures = [it for process in cluster.materializers for it in process.figures("dfs_materializer_slice_bytes_copied_total")]
+    return sum(value for _, value in figures) / max(1, sum(it["bytes"] for it in slices["materializers"]))
+
+
 def measure_stores(arguments, cluster, fetches):
     """Returns the memory of the median materializer at rest."""
     if arguments.slice_copies:
@@ -123,6 +131,7 @@ def measure_stores(arguments, cluster, fetches):
         slices = cluster.json("shard", "copies", "--wait", "--deadline", "10m")
         shares = " ".join(f"{it['bytes']:,}" for it in slices["materializers"])
         print(f"  {slices['slices']} slices, {fetches:.2f} requests for slices for each entry; bytes of the shares: {shares}")
+        print(f"  {copied_part(cluster, slices):.0%} of the stored bytes were copied between materializers")
     time.sleep(REST_SECONDS)
     memory = [memory_mib(it) for it in cluster.materializers]
     print("  MiB of memory at rest:", *(f"{it:.0f}" for it in memory))
@@ -177,6 +186,29 @@ def costs(arguments, work):
     for name, figures in ratios._asdict().items():
         print(f"{name}, as a multiple of one shard:", *(f"{it:.2f}" for it in figures))
     assert max(ratios.requests + ratios.records) <= 1.1, "more requests or records for each entry than with one shard"
+
+
+def growth(arguments, work):
+    for number in range(100):
+        directory = work / "files" / str(number // 20)
+        directory.mkdir(parents=True, exist_ok=True)
+        (directory / str(number)).write_bytes(os.urandom(arguments.file_bytes or 1000))
+    with cluster_of(arguments.dfsctl, work, 8) as cluster:
+        cluster.connect()
+        divide(cluster, [])
+        cluster.run("shard", "copies", 2, "--wait", "--deadline", "2m")
+        for second in range(arguments.seconds):
+            begun = time.monotonic()
+            cluster.run("put", "-q", work / "files", f"/{second}")
+            time.sleep(max(0, begun + 1 - time.monotonic()))
+        slices = cluster.json("shard", "copies", "--wait", "--deadline", "2m")
+        shares = [it["bytes"] for it in slices["materializers"]]
+        print(
+            f"{arguments.seconds * 100:,} files: {copied_part(cluster, slices):.0%} of the stored bytes were copied between "
+            f"materializers; the largest share is {max(shares) / statistics.mean(shares):.2f} times the average"
+        )
+        assert max(shares) <= 1.25 * statistics.mean(shares), "the shares are uneven"
+        cluster.run("verify", "slices")
 
 
 def longest_pause(cluster, directory):
@@ -326,17 +358,18 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("dfsctl", nargs="?", default=DFSCTL)
     parser.add_argument("--released", help="the dfsctl of a released build; without it, that part is left out")
-    parser.add_argument("--only", choices=["costs", "split", "released"])
+    parser.add_argument("--only", choices=["costs", "growth", "split", "released"])
     parser.add_argument("--creates", type=int, default=200_000, help="the entries that are made for each figure")
     parser.add_argument("--slice-copies", type=int, help="costs: the materializers that store each slice; default: no slices")
     parser.add_argument("--grow", action="store_true", help="costs: start one materializer for each shard, and not always eight")
     parser.add_argument("--file-bytes", type=int, help="costs: make files with this many random bytes, and not directories")
+    parser.add_argument("--seconds", type=int, default=600, help="growth: 100 files are added in each of these seconds")
     parser.add_argument("--files", type=int, default=1_000_000, help="a multiple of 1000")
     parser.add_argument("--dir", help="the disk that stores everything while the script runs")
     arguments = parser.parse_args()
     if arguments.only == "released" and not arguments.released:
         parser.error("--only released needs --released")
-    for part in [costs, split] + [released] * bool(arguments.released):
+    for part in [costs, split] + [growth] * (arguments.only == "growth") + [released] * bool(arguments.released):
         if arguments.only in (None, part.__name__):
             with tempfile.TemporaryDirectory(prefix="shards-", dir=arguments.dir) as work:
                 part(arguments, pathlib.Path(work))

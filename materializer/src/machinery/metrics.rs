@@ -95,6 +95,7 @@ pub(crate) struct Metrics {
     digests_checked: Tally,
     digests_differ: Tally,
     pub(crate) shard_locks: Tally,
+    pub(crate) slice_bytes_copied: Tally,
     redirects: Tally,
     pub(crate) leased_reads: Tally,
     /// The current values that only the shard loop knows.
@@ -115,6 +116,7 @@ impl Default for Metrics {
             digests_checked: Tally::default(),
             digests_differ: Tally::default(),
             shard_locks: Tally::default(),
+            slice_bytes_copied: Tally::default(),
             redirects: Tally::default(),
             leased_reads: Tally::default(),
             queued: Tally::default(),
@@ -290,6 +292,10 @@ impl Metrics {
             ("dfs_materializer_void_frames_total", &self.void_frames),
             ("dfs_materializer_folded_bytes_total", &self.bytes),
             ("dfs_materializer_shard_locks_total", &self.shard_locks),
+            (
+                "dfs_materializer_slice_bytes_copied_total",
+                &self.slice_bytes_copied,
+            ),
             ("dfs_materializer_redirects_total", &self.redirects),
             ("dfs_materializer_leased_reads_total", &self.leased_reads),
             (
@@ -348,6 +354,7 @@ pub const METRICS: &[Metric] = &[
     Metric::of("dfs_materializer_leased_reads_total", Counter, NODE, "Reads that were answered under a lease, without asking the sequencer."),
     Metric::of("dfs_materializer_slices", Gauge, NODE, "Slices that this materializer is to store; 0 in a cluster without slices."),
     Metric::of("dfs_materializer_slices_missing", Gauge, NODE, "Slices that this materializer is to store, and does not have completely."),
+    Metric::of("dfs_materializer_slice_bytes_copied_total", Counter, NODE, "Bytes of entries and of their versions that this materializer has copied into its store to gain slices."),
     Metric::of("dfs_materializer_buckets", Gauge, NODE, "Buckets of the block map that this materializer is to store; 0 if it was never divided."),
     Metric::of("dfs_materializer_buckets_missing", Gauge, NODE, "Buckets of the block map that this materializer is to store, and does not have."),
     Metric::of("dfs_materializer_applied_lsn", Gauge, NODE, "The last LSN that was folded and is visible to readers."),

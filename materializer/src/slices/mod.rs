@@ -36,6 +36,6 @@ pub(crate) use joined::joined;
 pub(crate) use page::{agree, page, page_with};
 pub(crate) use recent::RecentPages;
 pub(crate) use replaced::ReplacedEntries;
-pub(crate) use sizes::Sizes;
+pub(crate) use sizes::{Sizes, Writes};
 pub(crate) use together::{read_all, read_each};
 pub(crate) use walk_ahead::walk_ahead;

@@ -1,18 +1,11 @@
 //! Keeps the copies of a slice in different racks, as far as the shares stay similar (FOLD-D6).
-use super::{Node, Shares};
+use super::{Node, Shares, average};
 use dfs_wire::v1;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) struct Racks<'a> {
     of_node: BTreeMap<u64, &'a str>,
-}
-
-fn average(shares: &Shares) -> u64 {
-    shares
-        .values()
-        .sum::<u64>()
-        .div_ceil(shares.len().max(1) as u64)
 }
 
 /// Returns whether a node is full enough to give slices to any rack. The limit is above that of `spreading`, so no slice

@@ -9,16 +9,16 @@ use tokio::time::Instant;
 
 use super::{ask, holdings};
 use crate::control::replicas::ReplicaSet;
-use crate::control::slicing::{self, Node, Piece};
+use crate::control::slicing::{self, Measurement, Node, Piece};
 use crate::machinery::agreement::replicas;
 use crate::machinery::hub::RoleHub;
 use crate::machinery::inventory::is_control_primary;
 use crate::machinery::rest::Rest;
 use crate::plan::slices::MapOf;
 use crate::shard::Work;
-use crate::slices::Sizes;
+use crate::slices::{Sizes, Writes};
 use crate::state::{self, slices};
-use crate::view::{ROWS_MAX, Snapshot, ViewError};
+use crate::view::{Keys, ROWS_MAX, Snapshot, ViewError};
 
 const EVERY: Duration = Duration::from_secs(1);
 /// After a measurement.
@@ -107,19 +107,20 @@ impl Arranger {
     async fn round(&mut self, hub: &Arc<RoleHub>, map: &v1::SliceMap) -> Result<(), Refusal> {
         let replicas = replicas(hub, &hub.members()).await?.set;
         let sizes = hub.slices.sizes.lock().divide(map);
-        let (mut new, begun, nodes) = (map.clone(), hub.env.now(), replicas.len());
+        let (mut new, begun) = (map.clone(), hub.env.now());
         let is_unassigned = map.slices.iter().all(|it| it.node_ids.is_empty());
         let is_due = self.measured.as_ref().is_none_or(|last| {
             let has_changed = sizes != last.sizes || sizes.contains(&None);
-            begun >= last.rests_until && (has_changed || last.nodes != nodes)
+            begun >= last.rests_until && (has_changed || last.nodes != replicas.len())
         });
         if is_due || is_unassigned {
-            let pieces = measure(hub, map, &sizes, nodes).await;
-            slicing::resize(&mut new, &pieces, nodes);
+            let nodes = self.nodes(hub, &replicas).len();
+            let measurements = measure(hub, map, &sizes, nodes).await;
+            slicing::resize(&mut new, &measurements, &self.nodes(hub, &replicas));
             let rests_until = hub.env.now() + REST.after(hub.env.now() - begun);
             self.measured = Some(Measured {
                 sizes,
-                nodes,
+                nodes: replicas.len(),
                 rests_until,
             });
         }
@@ -151,32 +152,38 @@ impl Arranger {
     }
 }
 
-/// Returns the pieces of each slice. Only slices that are too large or have no counted size are read, as far as they can be.
+/// Measures each slice. Only slices that are too large or have no counted size are read, as far as they can be.
 async fn measure(
     hub: &Arc<RoleHub>,
     map: &v1::SliceMap,
     sizes: &[Option<u64>],
     nodes: usize,
-) -> Vec<Vec<Piece>> {
-    let whole = map.slices.iter().zip(sizes).map(|(slice, size)| Piece {
-        first_key: slice.first_key.clone(),
-        bytes: size.unwrap_or(slice.bytes),
-    });
-    let mut all = Vec::from_iter(whole.map(|piece| vec![piece]));
+) -> Vec<Measurement> {
+    let known = map.slices.iter().zip(sizes);
     let mut ruler = Ruler {
-        expected: all.iter().flatten().map(|it| it.bytes).sum(),
+        expected: known.map(|(slice, size)| size.unwrap_or(slice.bytes)).sum(),
         found: 0,
         pieces: PIECES_PER_NODE * nodes.max(1) as u64,
     };
-    let aim = slicing::aim(ruler.expected, nodes);
-    for (place, (keys, _)) in slices::with_keys(map).enumerate() {
+    let (aim, mut all) = (slicing::aim(ruler.expected, nodes), Vec::new());
+    for ((keys, slice), size) in slices::with_keys(map).zip(sizes) {
+        let whole = Piece {
+            first_key: keys.start.clone(),
+            bytes: size.unwrap_or(slice.bytes),
+        };
+        let mut measurement = Measurement {
+            pieces: vec![whole],
+            writes: hub.slices.sizes.lock().take_writes(&keys),
+        };
+        let writes = measurement.writes.as_ref();
         // A long measurement must not delay the new nodes for a slice that has none.
-        if sizes[place].is_none_or(|bytes| slicing::is_too_large(bytes, aim))
+        if size.is_none_or(|bytes| slicing::is_too_large(bytes, aim))
             && !has_lost_a_slice(map, &hub.members())
-            && let Ok(pieces) = ruler.pieces(hub, slices::to_wire(&keys)).await
+            && let Ok(pieces) = ruler.slice(hub, keys, writes).await
         {
-            all[place] = pieces;
+            measurement.pieces = pieces;
         }
+        all.push(measurement);
     }
     all
 }
@@ -195,6 +202,21 @@ struct Ruler {
 }
 
 impl Ruler {
+    /// Returns the pieces of a slice. Its tail is read first, before further files arrive there.
+    async fn slice(
+        &mut self,
+        hub: &Arc<RoleHub>,
+        keys: Keys,
+        writes: Option<&Writes>,
+    ) -> Result<Vec<Piece>, ViewError> {
+        let (ranges, mut found) = (slicing::ranges_to_measure(&keys, writes), Vec::new());
+        hub.slices.sizes.lock().set(keys, None);
+        for range in ranges.iter().rev() {
+            found.push(self.pieces(hub, slices::to_wire(range)).await?);
+        }
+        Ok(found.into_iter().rev().flatten().collect())
+    }
+
     async fn pieces(
         &mut self,
         hub: &Arc<RoleHub>,
@@ -202,7 +224,6 @@ impl Ruler {
     ) -> Result<Vec<Piece>, ViewError> {
         let mut pieces: Vec<Piece> = Vec::new();
         let note = |keys, bytes| hub.slices.sizes.lock().set(keys, bytes);
-        note(rest.first.clone()..rest.end.clone(), None);
         while rest.first < rest.end {
             let step = (self.expected.max(self.found) / self.pieces).max(1);
             let request = v1::RowsRequest {

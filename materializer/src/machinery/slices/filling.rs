@@ -108,6 +108,7 @@ impl Filler {
                     None => ask::patiently(hub, of_others).await.map_err(view_failed)?,
                 };
                 rest.start = page.end;
+                hub.metrics.slice_bytes_copied.add(page.bytes);
                 hub.slices
                     .swept_lsn
                     .fetch_max(page.swept_lsn, Ordering::SeqCst);
