@@ -1,10 +1,9 @@
 //! Compares `--retention` with an existing system. It may name the value at the creation, so that a start script keeps
-//! working after `config set`, or the present one.
+//! working after `config set`, or the present one of a running system.
 use super::directory::DevDirectory;
 use super::name::Name;
 use super::up::OWN_PROFILE;
 use dfs_cli::{Call, Exit, Failure, Outcome, remote};
-use dfs_node::process::Node;
 use dfs_operator_commands::retention_seconds;
 use std::time::Duration;
 
@@ -31,23 +30,9 @@ impl Retention {
         self.check(call, directory, of_running(call, directory).await)
     }
 
-    /// Checks the flag against a system that this process has started. A stopped one cannot be asked.
-    pub(super) async fn check_started(
-        self,
-        call: &Call,
-        directory: &DevDirectory,
-        node: &Node,
-    ) -> Outcome {
-        let present = retention_seconds(node.env(), node.connector(), ANSWERS_WITHIN).await;
-        self.check(call, directory, present)
-    }
-
-    /// Repeats the note that a start in the background has only written to its log.
-    pub(super) async fn repeat_note(self, call: &Call, directory: &DevDirectory) -> Outcome {
-        match self.asked == self.created {
-            true => self.check_running(call, directory).await,
-            false => Ok(()),
-        }
+    /// A stopped system cannot be asked, and a refusal after its start would keep the effects of other flags.
+    pub(super) fn check_stopped(self, call: &Call, directory: &DevDirectory) -> Outcome {
+        self.check(call, directory, None)
     }
 
     fn check(self, call: &Call, directory: &DevDirectory, present: Option<u64>) -> Outcome {

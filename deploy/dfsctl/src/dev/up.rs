@@ -112,13 +112,13 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome<End> {
         }
         return Ok(End::Done);
     }
+    if let Some(retention) = retention {
+        retention.check_stopped(call, &directory)?;
+    }
     let name = Name::of_directory(call, &directory)?;
     name.check(call, &directory).await?;
     args.place.note_unused_retention(call, &directory, &name)?;
     if call.options.dry_run {
-        if let Some(retention) = retention {
-            Box::pin(retention.check_running(call, &directory)).await?;
-        }
         call.messages.note(&format!(
             "would start {} units, {} sequencers and {} materializers in {}",
             numbers.units,
@@ -133,7 +133,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome<End> {
         let running = in_background(call, &directory, &args.place, numbers).await?;
         tell(call, &directory, &running, "is ready")?;
         if let Some(retention) = retention {
-            Box::pin(retention.repeat_note(call, &directory)).await?;
+            Box::pin(retention.check_running(call, &directory)).await?;
         }
         tell_original(call, original);
         return Ok(End::Done);
@@ -359,7 +359,6 @@ async fn start_here(
     let numbers = place.numbers(directory)?;
     let (units, materializers) = (numbers.units, numbers.materializers);
     let made = directory.state()?;
-    let retention = Retention::of(place.retention, directory)?;
     let first_units = match &made {
         Some(made) => made.first_units.or(Some(made.units)),
         None => directory.slots("unit"),
@@ -396,11 +395,7 @@ async fn start_here(
     let mut nodes = Nodes::from(node);
     let configure = |number| replica(directory, &config, &running.address, number);
     let others = (2..=materializers).map(configure).collect();
-    let mut completed = complete(call, &mut nodes, others, &mut running.removed, signals).await;
-    if let (Ok(None), Some(retention)) = (&completed, retention) {
-        let checked = Box::pin(retention.check_started(call, directory, &nodes.first)).await;
-        completed = checked.map(|()| None);
-    }
+    let completed = complete(call, &mut nodes, others, &mut running.removed, signals).await;
     if !matches!(completed, Ok(None)) {
         nodes.stop().await;
         return completed.map(|end| Err(end.unwrap_or(End::Done)));

@@ -300,21 +300,19 @@ fn a_start_accepts_the_first_retention_and_the_present_one() {
     system.start("--retention 3600");
     system.steps("config set retention_seconds 7200");
     let up = |seconds| ["dev", "up", "--retention", seconds];
-    for is_stopped in [false, true] {
-        for (seconds, notes) in [("3600", 1), ("7200", 0)] {
-            if is_stopped {
-                system.steps("dev down");
-            }
-            let ended = system.run(up(seconds));
-            let found = ended.stderr.matches("is now 7200 seconds").count();
-            assert_eq!((ended.code, found), (0, notes), "{ended:?}");
-        }
-    }
-    let of_running = system.refused(11, up("60"));
+    let assert_accepted = |seconds, notes| {
+        let ended = system.run(up(seconds));
+        let found = ended.stderr.matches("is now 7200 seconds").count();
+        assert_eq!((ended.code, found), (0, notes), "{ended:?}");
+    };
+    assert_accepted("3600", 1);
+    assert_accepted("7200", 0);
+    let said = system.refused(11, up("60"));
+    assert!(said.contains("with 3600, and now has 7200"), "{said}");
     system.steps("dev down");
-    for said in [of_running, system.refused(11, up("60"))] {
-        assert!(said.contains("with 3600, and now has 7200"), "{said}");
-    }
-    // The refused start has stopped the system again.
-    assert!(system.steps("dev up").contains("is ready"));
+    // A stopped system is refused before it gets the units.
+    let said = system.refused(11, "dev up --units 3 --retention 60".split(' '));
+    assert!(said.contains("it was created with 3600"), "{said}");
+    assert_accepted("3600", 1);
+    system.steps("dev down; dev up --units 1");
 }
