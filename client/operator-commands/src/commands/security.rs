@@ -10,6 +10,7 @@ use clap::Subcommand;
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
+use dfs_rpc::roles::Connector;
 use dfs_wire::v1::Security;
 use dfs_wire::v1::access_change::Change;
 use members::Members;
@@ -142,7 +143,9 @@ async fn change_mode(call: &Call, mode: Security) -> Outcome {
     let access = fs.access().await?;
     let (word, dry_run) = (word(mode), call.options.dry_run);
     // A mirror shows the table of its source, which is not in force there.
-    let present = match fs.is_known_mirror().await {
+    let sequencer = call.connections.connector().await?.sequencer().await?;
+    let members = sequencer.status().await?.members;
+    let present = match members.is_some_and(|it| it.is_mirror) {
         true => Members::of(call).await?.newest()?.security(),
         false => access.security(),
     };
