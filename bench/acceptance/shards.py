@@ -207,6 +207,7 @@ def growth(arguments, work):
             f"{arguments.seconds * 100:,} files: {copied_part(cluster, slices):.0%} of the stored bytes were copied between "
             f"materializers; the largest share is {max(shares) / statistics.mean(shares):.2f} times the average"
         )
+        assert 0 < copied_part(cluster, slices) < 0.5 or arguments.seconds < 600, "most entries have moved"
         assert max(shares) <= 1.25 * statistics.mean(shares), "the shares are uneven"
         cluster.run("verify", "slices")
 

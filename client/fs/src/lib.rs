@@ -83,7 +83,8 @@
 //!   is taken. In a one-way stream, that is the one of the target. No conflict moves a version back to its key, so this ends.
 //! - F24 A locked version cannot leave its key, not even for a while (FOLD-Q8). If it is in the way, and a waiting change
 //!   will move it, it moves to its last place at once. If a conflict in a two-way stream would give it another key or number,
-//!   its rival gives way instead. If both are locked, neither gets a conflict name, and the stream stops.
+//!   its rival gives way instead. If both are locked, the stream stops. Two files then keep their names, but an unlocked copy
+//!   of a directory or of a version may already have moved.
 
 mod acting;
 mod address;

@@ -171,7 +171,7 @@ fn a_mirror_shows_the_digest_the_leases_and_the_future_of_its_source() {
     let mut stat = mirror.command(["stat", &format!("/late@{last}"), "--timeout", "60s"]);
     let stat = stat.stdout(Stdio::null()).stderr(Stdio::piped()).spawn();
     drop(paused);
-    // The command decides within a second whether the moment is in the future.
+    // The command must not call the moment the future while the source is silent.
     dfs_env::hold_thread(Duration::from_secs(2));
     drop(silent_source);
     let ended = Ended::of(stat.expect("it runs").wait_with_output().expect("it ends"));
