@@ -2,10 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
 use bytes::Bytes;
-use dfs_fs::{
-    Address, AppendOptions, Code, Fs, Refusal, UndoFilter, UndoTarget, When, WriteOptions,
-    source_of,
-};
+use dfs_fs::{Address, Code, Fs, Refusal, UndoFilter, UndoTarget, When, WriteOptions, source_of};
 use dfs_node::roles::view::{Keyspace, Read, View};
 use dfs_sim::{FIRST_SEED_WITH_SLICES, Options, Processes, quiet_with, run};
 use dfs_wire::v1;
@@ -113,27 +110,23 @@ fn each_store_has_its_share_of_one_directory_and_the_history_moves_with_it() {
 
 #[test]
 fn concurrent_changes_of_one_file_share_commits() {
-    const LINES: usize = 20;
+    const WRITES: u8 = 20;
     quiet_with(SEED, |processes, [fs, ..]| async move {
         divided(&processes, &fs, 1).await;
         let (path, fs) = (&at("d/file-000"), &fs);
-        let append = |line: usize| async move {
-            let (source, options) = (source_of(format!("{line:02}\n")), AppendOptions::default());
-            let committed = Box::pin(fs.append(path, source, options)).await.unwrap();
-            (committed.lsn, committed.log_time_us, line)
-        };
-        // The changes of an empty file fit into one frame, and those of a larger one need several.
-        for (bytes, commits) in [(0, 1..=2), (8000, 3..=LINES / 2)] {
-            put(fs, 0, bytes).await.unwrap();
-            let mut done = join_all((0..LINES).map(append)).await;
-            done.sort_unstable();
-            let times = BTreeSet::from_iter(done.iter().map(|(_, time_us, _)| time_us));
+        put(fs, 0, 1).await.unwrap();
+        // The short contents fit into one frame, and the long ones need several.
+        for (bytes, commits) in [(10, 1..=2), (8000, 3..=5)] {
+            let write = |byte| async move {
+                let (source, options) = (source_of(vec![byte; bytes]), WriteOptions::default());
+                Box::pin(fs.write(path, source, options)).await.unwrap()
+            };
+            let done = join_all((0..WRITES).map(write)).await;
+            let times = BTreeSet::from_iter(done.iter().map(|it| it.log_time_us));
             assert!(commits.contains(&times.len()), "{done:?}");
-            let mut expected = vec![7; bytes];
-            for (lsn, _, line) in done {
-                expected.extend(format!("{line:02}\n").bytes());
-                let reading = fs.read(path, When::Lsn(lsn), None).await.unwrap();
-                assert_eq!(reading.collect().await.unwrap(), expected);
+            for (byte, committed) in (0..WRITES).zip(done) {
+                let reading = fs.read(path, When::Lsn(committed.lsn), None).await.unwrap();
+                assert_eq!(reading.collect().await.unwrap(), vec![byte; bytes]);
             }
         }
         assert_same_digests(&processes).await;
