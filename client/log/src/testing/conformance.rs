@@ -184,26 +184,44 @@ async fn only_equal_records_share_a_frame(rig: &Rig) {
     }
 }
 
-/// LOG-A7. No other task runs between the calls that do not wait.
+/// LOG-A7. Another thread may freeze a frame between any two calls, so each case is repeated until a record has joined.
+/// Only that shows that the frame was still open when it refused the record before.
 async fn a_record_joins_the_frame_of_an_earlier_one_or_is_refused(rig: &Rig) {
+    const ATTEMPTS: usize = 1000;
     let appender = rig.one.appender(rig.owner_one).await.unwrap();
-    let from = next_lsn(&rig.one).await;
-    let beside = |draft, nth| appender.try_append_beside(draft, nth).map(Result::unwrap);
-    let assert_refused = |draft, nth| {
-        let code = beside(draft, Some(nth)).err().map(|it| it.code());
-        assert_eq!(code, Some(Code::Conflict));
+    let beside = |draft, nth| match appender.try_append_beside(draft, Some(nth)) {
+        Ok(tried) => Some(tried.unwrap()),
+        Err(refusal) => {
+            assert_eq!(refusal.code(), Code::Conflict);
+            None
+        }
     };
-    let first = beside(draft(2, "first"), None).unwrap().nth();
-    assert_refused(draft(3, "other tag"), first);
-    assert_refused(draft(2, &"x".repeat(FRAME_BODY_BYTES)), first);
-    assert_refused(draft(2, "no such record"), first + 1);
-    let second = beside(draft(2, "second"), Some(first)).unwrap();
-    let last = second.await.unwrap().lsn;
-    let later = beside(draft(2, "later"), None).unwrap();
-    assert_refused(draft(2, "too late"), first);
-    assert_eq!(later.await.unwrap().lsn, last + 1);
-    let frames = read_between(&rig.one, true, &[], from, last).await;
-    assert_eq!(frames[0].frame.records().unwrap(), ["first", "second"]);
+    let earlier = appender.append(draft(2, "earlier")).await.unwrap();
+    let (frozen, mut last) = (earlier.nth(), earlier.await.unwrap().lsn);
+    let unfit = [
+        (draft(3, "other tag"), None),
+        (draft(2, &"x".repeat(FRAME_BODY_BYTES)), None),
+        (draft(2, "too late"), Some(frozen)),
+        (draft(2, "no such record"), Some(u64::MAX)),
+    ];
+    'cases: for (unfit, other) in unfit {
+        for _ in 0..ATTEMPTS {
+            let (unfit, second, from) = (unfit.clone(), draft(2, "second"), last + 1);
+            let first = appender.append(draft(2, "first")).await.unwrap();
+            assert!(beside(unfit, other.unwrap_or(first.nth())).is_none());
+            let second = beside(second, first.nth());
+            let has_joined = second.is_some();
+            last = second.unwrap_or(first).await.unwrap().lsn;
+            let frames = read_between(&rig.one, true, &[], from, last).await;
+            let records = frames[0].frame.records().unwrap();
+            if has_joined {
+                assert_eq!(records, ["first", "second"]);
+                continue 'cases;
+            }
+            assert_eq!(records, ["first"]);
+        }
+        panic!("LOG-A7: no record has joined a frame in {ATTEMPTS} attempts");
+    }
     assert_eq!(appender.in_flight().bytes, 0);
 }
 
