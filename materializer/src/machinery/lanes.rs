@@ -86,7 +86,7 @@ impl Lanes {
                 Appended::Taken { nth }
             }
             Ok(Err(_full)) => Appended::Full,
-            Err(why) if beside.is_some() && why.code() == Code::Conflict => Appended::Apart,
+            Err(why) if beside.is_some() && why.code() == Code::Conflict => Appended::Full,
             Err(refusal) => Appended::Refused(refusal),
         }
     }

@@ -62,7 +62,7 @@ impl Traces {
         let appended = lanes.append(record, true);
         match appended {
             Appended::Taken { .. } => _ = self.current.insert(id, span),
-            Appended::Full | Appended::Apart => span.discard(),
+            Appended::Full => span.discard(),
             Appended::Refused(_) => drop(span),
         }
         appended

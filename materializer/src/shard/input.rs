@@ -91,10 +91,8 @@ pub(crate) struct Landed {
 pub(crate) enum Appended {
     /// The record has this number in the lane.
     Taken { nth: u64 },
-    /// The window is full.
+    /// The window is full, or the frame that the record must share (LOG-A7).
     Full,
-    /// The record cannot join the frame that it must share (LOG-A7).
-    Apart,
     /// The lane is lost (STATE).
     Refused(Refusal),
 }

@@ -108,7 +108,7 @@ impl<A> Shard<A> {
                 pending_answer,
                 beside,
             }) => match (outcome, beside) {
-                (Appended::Apart, Some(ticket)) => {
+                (Appended::Full, Some(ticket)) => {
                     self.wait_for_version(op, &planned, ticket);
                     Ok(())
                 }
@@ -117,16 +117,14 @@ impl<A> Shard<A> {
             Some(Appending::TermStarted(lane)) => {
                 match outcome {
                     Appended::Taken { .. } => self.node_role = NodeRole::Candidate(lane),
-                    Appended::Full | Appended::Apart | Appended::Refused(_) => {
-                        self.act(Action::ForgetLane(lane))
-                    }
+                    Appended::Full | Appended::Refused(_) => self.act(Action::ForgetLane(lane)),
                 }
                 Ok(())
             }
             Some(Appending::Digest { lane, lsn }) => {
                 match outcome {
                     Appended::Taken { .. } => self.digests.told_lsn = Some(lsn),
-                    Appended::Full | Appended::Apart => {}
+                    Appended::Full => {}
                     Appended::Refused(_) if self.digests.lane == Some(lane) => {
                         self.digests.lane = None; // it is lost, and the next turn opens another
                         self.act(Action::ForgetLane(lane));
@@ -148,7 +146,7 @@ impl<A> Shard<A> {
     ) -> Result<(), Failure> {
         let nth = match outcome {
             Appended::Taken { nth } => nth,
-            Appended::Full | Appended::Apart => {
+            Appended::Full => {
                 self.hold(id);
                 return Ok(());
             }
