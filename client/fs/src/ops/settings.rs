@@ -50,19 +50,17 @@ impl Fs {
         }
     }
 
-    /// Returns false also if the sequencer does not answer in time. It needs no role.
+    /// Asks the sequencer whether the cluster is a mirror. It needs no role.
+    pub async fn is_mirror(&self) -> Result<bool, Refusal> {
+        let sequencer = self.shared.dialog.connector.sequencer().await?;
+        let members = sequencer.status().await?.members;
+        Ok(members.is_some_and(|it| it.is_mirror))
+    }
+
+    /// Like [`Fs::is_mirror`], but returns false if the sequencer does not answer in time.
     pub async fn is_known_mirror(&self) -> bool {
-        let asked = async {
-            self.shared
-                .dialog
-                .connector
-                .sequencer()
-                .await?
-                .status()
-                .await
-        };
-        let status = self.env().timeout(MIRROR_WITHIN, Box::pin(asked)).await;
-        matches!(status, Ok(Ok(status)) if status.members.as_ref().is_some_and(|it| it.is_mirror))
+        let asked = Box::pin(self.is_mirror());
+        matches!(self.env().timeout(MIRROR_WITHIN, asked).await, Ok(Ok(true)))
     }
 
     /// Returns who has entered safe mode, and when. `None` if nobody has, or if the cluster runs an older build. See also

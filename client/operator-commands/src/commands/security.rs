@@ -10,7 +10,6 @@ use clap::Subcommand;
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
-use dfs_rpc::roles::Connector;
 use dfs_wire::v1::Security;
 use dfs_wire::v1::access_change::Change;
 use members::Members;
@@ -143,9 +142,7 @@ async fn change_mode(call: &Call, mode: Security) -> Outcome {
     let access = fs.access().await?;
     let (word, dry_run) = (word(mode), call.options.dry_run);
     // A mirror shows the table of its source, which is not in force there.
-    let sequencer = call.connections.connector().await?.sequencer().await?;
-    let members = sequencer.status().await?.members;
-    let present = match members.is_some_and(|it| it.is_mirror) {
+    let present = match fs.is_mirror().await? {
         true => Members::of(call).await?.newest()?.security(),
         false => access.security(),
     };
