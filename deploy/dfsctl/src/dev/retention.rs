@@ -30,12 +30,13 @@ impl Retention {
         self.check(call, directory, of_running(call, directory).await)
     }
 
-    /// A stopped system cannot be asked, and a refusal after its start would keep the effects of other flags.
-    pub(super) fn check_stopped(self, call: &Call, directory: &DevDirectory) -> Outcome {
-        self.check(call, directory, None)
-    }
-
-    fn check(self, call: &Call, directory: &DevDirectory, present: Option<u64>) -> Outcome {
+    /// `present` is `None` if the system cannot be asked.
+    pub(super) fn check(
+        self,
+        call: &Call,
+        directory: &DevDirectory,
+        present: Option<u64>,
+    ) -> Outcome {
         let Retention { asked, created } = self;
         let present = present.unwrap_or(created);
         if asked == present {

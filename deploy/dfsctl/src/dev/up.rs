@@ -113,7 +113,8 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome<End> {
         return Ok(End::Done);
     }
     if let Some(retention) = retention {
-        retention.check_stopped(call, &directory)?;
+        // A refusal after the start would keep the effects of other flags.
+        retention.check(call, &directory, None)?;
     }
     let name = Name::of_directory(call, &directory)?;
     name.check(call, &directory).await?;

@@ -113,10 +113,14 @@ impl Arranger {
             let has_changed = sizes != last.sizes || sizes.contains(&None);
             begun >= last.rests_until && (has_changed || last.nodes != replicas.len())
         });
-        if is_due || is_unassigned {
-            let nodes = self.nodes(hub, &replicas).len();
-            let measurements = measure(hub, map, &sizes, nodes).await;
-            slicing::resize(&mut new, &measurements, &self.nodes(hub, &replicas));
+        let measurements = match is_due || is_unassigned {
+            true => Some(measure(hub, map, &sizes, replicas.len()).await),
+            false => None,
+        };
+        // Nodes may have left or returned during the measurement.
+        let nodes = self.nodes(hub, &replicas);
+        if let Some(measurements) = measurements {
+            slicing::resize(&mut new, &measurements, &nodes);
             let rests_until = hub.env.now() + REST.after(hub.env.now() - begun);
             self.measured = Some(Measured {
                 sizes,
@@ -124,7 +128,7 @@ impl Arranger {
                 rests_until,
             });
         }
-        slicing::assign(&mut new, &self.nodes(hub, &replicas));
+        slicing::assign(&mut new, &nodes);
         if slicing::is_worth_a_record(map, &new) {
             hub.ask_loop(Work::Slices(MapOf::Slices, new), hub.env.now() + ASK_MAX)
                 .await?;
