@@ -17,6 +17,7 @@
 //! - `long_parts`: passes the data of long loads and stores to and from HTTP/2 without copying it
 //! - [`pinned`]: a connector that knows only one materializer
 //! - [`quorum`]: rules for which sequencer may leave, and which may lead
+//! - `resending`: lets connections continue soon after the network was down
 //! - [`room`]: says which disks take new extents
 //! - [`slow_peers`]: notices a process that always answers, but slowly
 //! - [`tls`]: encrypts connections, and keeps the certificates of members
@@ -43,6 +44,7 @@ pub mod peer_cluster;
 pub mod pinned;
 pub mod quorum;
 pub mod remote;
+mod resending;
 pub mod roles;
 pub mod room;
 pub mod serve;

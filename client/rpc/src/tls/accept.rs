@@ -3,6 +3,7 @@ use super::Tls;
 use super::identity::Serving;
 use super::link::{Link, WRITE_BYTES, buffered};
 use super::presented::{Arrival, Presented};
+use crate::resending::limit_pauses;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
@@ -82,6 +83,7 @@ async fn arrive(
             return Some(Err(error));
         }
     };
+    limit_pauses(&socket);
     let Some(serving) = tls.identity().and_then(|it| it.serving.clone()) else {
         // A client that begins with TLS gets an answer of HTTP/2, and so learns that there is no certificate.
         return plain(socket, &tls).map(Ok);

@@ -5,6 +5,7 @@ use super::presented::{Arrival, Presented};
 use super::verifiers::{member_name, refused};
 use super::{Identity, Tls};
 use crate::remote::{CONNECT_TIMEOUT, reason};
+use crate::resending::limit_pauses;
 use crate::serve::{KEEPALIVE_TIMEOUT, TCP_KEEPALIVE, TCP_KEEPALIVE_TRIES};
 use dfs_wire::{Code, Refusal};
 use futures::future::BoxFuture;
@@ -97,10 +98,10 @@ impl Target {
         tcp.set_keepalive(Some(TCP_KEEPALIVE));
         tcp.set_keepalive_interval(Some(KEEPALIVE_TIMEOUT));
         tcp.set_keepalive_retries(Some(TCP_KEEPALIVE_TRIES));
-        match tcp.call(self.uri.clone()).await {
-            Ok(socket) => Ok(socket.into_inner()),
-            Err(error) => Err(self.unavailable(reason(&error))),
-        }
+        let socket = tcp.call(self.uri.clone()).await;
+        let socket = socket.map_err(|error| self.unavailable(reason(&error)))?;
+        limit_pauses(socket.inner());
+        Ok(socket.into_inner())
     }
 
     async fn plain(&self) -> Result<Link, Refusal> {
