@@ -126,6 +126,18 @@ impl Processes {
         self.cluster.network.heal(VISITOR);
     }
 
+    /// While a process is cut off from all others, its connections stay open, as those of a machine that hangs.
+    pub fn cut_off(&self, name: &str, is_cut_off: bool) {
+        match is_cut_off {
+            true => self.cluster.network.cut_off(name, None),
+            false => self.cluster.network.heal(name),
+        }
+    }
+
+    pub fn sequencer(&self) -> &'static str {
+        self.cluster.sequencers[0]
+    }
+
     /// While this materializer is cut off, it cannot read the log. It still answers the others.
     pub fn cut_off_from_units(&self, name: &str, is_cut_off: bool) {
         let (network, units) = (&self.cluster.network, self.cluster.units().to_vec());

@@ -23,6 +23,7 @@ pub struct FsConfig {
     /// The time from the call of an operation to its last retry. For a stream of bytes, it applies to each extent.
     pub timeout: Duration,
     /// The time after which another attempt is sent. A read then asks another replica, and still accepts a late answer.
+    /// An attempt ends earlier if the sequencer lists its materializer as gone.
     pub attempt_timeout: Duration,
     /// Bytes that were written and are not yet stored on units, in all.
     pub write_bytes: u64,

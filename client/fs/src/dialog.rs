@@ -12,6 +12,7 @@ mod places;
 mod readers;
 mod reading;
 mod routes;
+mod silence;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -45,6 +46,7 @@ use newest::Newest;
 use pending_retries::PendingRetries;
 use readers::Readers;
 use routes::Routes;
+use silence::Gone;
 
 /// The members, and one request stream to each materializer that was asked. A process has one dialog.
 pub(crate) struct Dialog {
@@ -53,6 +55,7 @@ pub(crate) struct Dialog {
     pub(crate) config: FsConfig,
     pub(crate) routes: Routes,
     pub(crate) places: Places,
+    gone: Mutex<Option<Gone>>,
     readers: Mutex<Readers>,
     pub(crate) newest: Newest,
     pub(crate) continuity: Continuity,
@@ -73,6 +76,7 @@ impl Dialog {
         Dialog {
             routes: Routes::default(),
             places: Places::new(env.random_u64()),
+            gone: Mutex::default(),
             readers: Mutex::default(),
             newest: Newest::default(),
             continuity: Continuity::default(),

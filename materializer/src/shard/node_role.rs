@@ -61,6 +61,8 @@ pub(crate) struct Candidacy {
     pub(crate) is_claiming: bool,
     /// True if the node is finding out if the sequencer answers.
     pub(crate) is_probing: bool,
+    /// The last time that it did not. The units and the lane need a moment to reach it again.
+    pub(crate) unanswered_us: u64,
     /// FOLD-T4: the keep-alive reports this.
     pub(crate) stepped_down: bool,
 }

@@ -12,6 +12,7 @@ mod encoded;
 mod failed_stores;
 mod fairness;
 mod full_disks;
+mod hanging;
 mod linearizable;
 mod long_lists;
 mod long_paths;

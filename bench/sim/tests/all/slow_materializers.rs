@@ -11,7 +11,7 @@ const SLOWER: Duration = Duration::from_millis(100);
 /// Enough rounds to try each materializer.
 const ROUNDS: usize = 40;
 
-async fn time_of(fs: &Fs, work: impl Future) -> Duration {
+pub(crate) async fn time_of(fs: &Fs, work: impl Future) -> Duration {
     let begun = fs.env().now();
     work.await;
     fs.env().now() - begun

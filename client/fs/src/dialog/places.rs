@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::{Dialog, Pauses};
+use super::{Dialog, Gone, Pauses};
 
 #[derive(Default)]
 pub(crate) struct Places {
@@ -202,7 +202,9 @@ impl Dialog {
     /// Asks the sequencer for the members. Keeps the old list if it does not answer.
     pub(crate) async fn refresh_places(&self) -> Result<(), Refusal> {
         let status = self.connector.sequencer().await?.status().await?;
-        self.places.learn(&status.members.unwrap_or_default());
+        let members = status.members.unwrap_or_default();
+        *self.gone.lock() = Some(Gone::of(&members, self.env.now()));
+        self.places.learn(&members);
         self.places.heard_of(status.next_lsn.saturating_sub(1));
         Ok(())
     }

@@ -14,6 +14,7 @@ use super::attempts::Attempts;
 use super::kinds::kind_of;
 use super::newest::Floor;
 use super::readers::is_look_up;
+use super::silence::intended_wait;
 use super::{Dialog, Pauses, Retried};
 
 /// How long one attempt may take.
@@ -134,11 +135,15 @@ impl Dialog {
             None => Box::pin(self.place_within(shard, limit(), patience)).await?,
         };
         let begun = self.env.now();
+        let intended = match patience {
+            Patience::OneAttempt => intended_wait(&op),
+            Patience::WholeRequest => limit(),
+        };
         reading.attempts.add(self, &address, op, deadline);
         let asked = std::future::poll_fn(|cx| reading.attempts.poll_next(cx));
-        let (address, answered) = match self.env.timeout(limit(), asked).await {
-            Ok((address, answered)) => (address, Some(answered)),
-            Err(_) => (address, None),
+        let (address, answered) = match self.answer_of(&address, intended, limit(), asked).await {
+            Some((address, answered)) => (address, Some(answered)),
+            None => (address, None),
         };
         reading.attempts.prune(self);
         let answer = answered.as_ref().and_then(|it| it.as_ref().ok());

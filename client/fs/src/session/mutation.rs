@@ -264,7 +264,7 @@ impl Mutation {
     async fn run(&mut self, session: &Session, mut grant: Grant) -> Outcome {
         loop {
             self.send(&grant);
-            let refusal = match self.listen().await {
+            let refusal = match self.listen(&grant).await {
                 Ok(committed) => return Outcome::Committed(committed),
                 Err(refusal) => refusal,
             };
@@ -395,15 +395,15 @@ impl Mutation {
 
     /// Waits until the last attempt is answered, or any attempt reports success. If an attempt is silent for too
     /// long, returns, but still accepts its answer later.
-    async fn listen(&mut self) -> Result<Committed, Refusal> {
-        let left = match self.route {
+    async fn listen(&mut self, grant: &Grant) -> Result<Committed, Refusal> {
+        let (dialog, route) = (self.dialog.clone(), self.route.clone());
+        let (address, left) = match &route {
             // The other half is for the primary of the cluster (FOLD-L9).
-            Route::Shard { .. } => self.dialog.left(self.deadline) / 2,
-            Route::Primary | Route::PrimaryOnly => self.dialog.left(self.deadline),
+            Route::Shard { address, .. } => (address, dialog.left(self.deadline) / 2),
+            Route::Primary | Route::PrimaryOnly => (&grant.primary, dialog.left(self.deadline)),
         };
-        let patience = self.dialog.config.attempt_timeout.min(left);
-        let env = self.dialog.env.clone();
-        let listened = env.timeout(patience, async {
+        let patience = dialog.config.attempt_timeout.min(left);
+        let listened = dialog.answer_of(address, Duration::ZERO, patience, async {
             while let Some(heard) = self.heard.next().await {
                 let attempt = heard.attempt;
                 let outcome = self.weigh(heard);
@@ -418,7 +418,7 @@ impl Mutation {
             ))
         });
         let silent = || Refusal::new(Code::TimedOut, "the primary", "it does not answer in time");
-        listened.await.unwrap_or_else(|_| Err(silent()))
+        listened.await.unwrap_or_else(|| Err(silent()))
     }
 
     fn weigh(&mut self, heard: Heard) -> Result<Committed, Refusal> {

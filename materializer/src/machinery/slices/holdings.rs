@@ -71,7 +71,11 @@ async fn ask(hub: &RoleHub, node_id: u64, wanted: Asked) -> Result<Answer, Refus
         .ask(&hub.env, connector, &member.address, request);
     let invalid = || Refusal::new(Code::Invalid, &member.address, "its answer is empty");
     let begun = hub.env.now();
-    let answer = asked.await.and_then(|it| it.answer.ok_or_else(invalid));
+    let answer = tokio::select! {
+        biased;
+        answer = asked => answer.and_then(|it| it.answer.ok_or_else(invalid)),
+        () = until_gone(hub, node_id) => Err(Refusal::new(Code::Unavailable, &member.address, "it does not answer")),
+    };
     let held = match &answer {
         Ok(Answer::Page(page)) if !is_scan => {
             let wait = begun..hub.env.now();
@@ -93,6 +97,14 @@ async fn ask(hub: &RoleHub, node_id: u64, wanted: Asked) -> Result<Answer, Refus
     };
     hub.slices.heard.lock().insert(node_id, held);
     answer
+}
+
+/// The sequencer notices a node that hangs sooner than the stream to that node does.
+async fn until_gone(hub: &RoleHub, node_id: u64) {
+    let is_gone = |all: &Arc<v1::Members>| all.get(node_id).is_some_and(|it| it.gone);
+    if hub.members.clone().wait_for(is_gone).await.is_err() {
+        std::future::pending().await
+    }
 }
 
 /// Such a node says what it holds at once, but lets each request for rows wait.

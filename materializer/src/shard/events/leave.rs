@@ -15,6 +15,8 @@ use dfs_wire::{Code, Refusal};
 
 /// FOLD-T4: the maximum time that a record may be in flight while the sequencer answers.
 const UNFOLDED_MAX_US: u64 = 2_000_000;
+/// The sequencer is asked from this time on, so that an outage is noticed even if it ends shortly before the maximum.
+const PROBED_FROM_US: u64 = UNFOLDED_MAX_US / 2;
 
 impl<A> Shard<A> {
     /// Ends this node's term or candidacy. Requests in flight are answered when their records are folded.
@@ -75,7 +77,7 @@ impl<A> Shard<A> {
             return Ok(());
         };
         let ticket = first.ticket;
-        let is_stuck = self.clocks.now_us.saturating_sub(first.since_us) > UNFOLDED_MAX_US;
+        let is_stuck = self.clocks.now_us.saturating_sub(first.since_us) > PROBED_FROM_US;
         let may_probe = !self.candidacy.is_probing && !self.external.lane_is_full;
         if is_stuck && may_probe && self.has_heir()? {
             self.candidacy.is_probing = true;
@@ -87,8 +89,14 @@ impl<A> Shard<A> {
     /// Notes whether the sequencer answered while the plan of this ticket was delayed.
     pub(crate) fn probed(&mut self, ticket: PlanId, answers: bool) {
         self.candidacy.is_probing = false;
-        let is_stuck = self.records.first().is_some_and(|it| it.ticket == ticket);
-        let Some(primary) = self.node_role.primary().filter(|_| answers && is_stuck) else {
+        let now_us = self.clocks.now_us;
+        if !answers {
+            self.candidacy.unanswered_us = now_us;
+        }
+        let first = self.records.first().filter(|it| it.ticket == ticket);
+        let since_us = first.map(|it| it.since_us.max(self.candidacy.unanswered_us));
+        let is_stuck = since_us.is_some_and(|us| now_us.saturating_sub(us) > UNFOLDED_MAX_US);
+        let Some(primary) = self.node_role.primary().filter(|_| is_stuck) else {
             return;
         };
         self.say(Note::StepsDown { term: primary.term });

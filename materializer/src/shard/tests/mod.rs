@@ -50,6 +50,7 @@ scenarios! {
     a_newcomer_on_an_older_format
     sessions_end_together
     a_primary_that_is_stuck_steps_down
+    a_primary_stays_after_an_outage_of_the_sequencer
     a_log_that_cannot_be_read
     a_shard_without_control
 }

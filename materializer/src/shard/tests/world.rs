@@ -175,9 +175,9 @@ impl World {
                 self.step(Input::Claimed { claim, lane });
             }
             ["lane", lane, "is", "lost"] => self.lost = Some(Lane(number(lane))),
-            ["the", "sequencer", "answers"] => {
+            ["the", "sequencer", "answers"] | ["the", "sequencer", "is", "silent"] => {
                 let ticket = self.probed.take().expect("a question");
-                let answers = true;
+                let answers = words[2] == "answers";
                 self.step(Input::Probed { ticket, answers });
             }
             ["cut"] => self.cut(usize::MAX),

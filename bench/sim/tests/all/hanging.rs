@@ -1,0 +1,94 @@
+//! Requests continue soon after a machine has begun to hang (FOLD-R11, FOLD-D3, FOLD-T4).
+#![allow(clippy::unwrap_used, reason = "a test fails by it")]
+
+use crate::shards::divide;
+use crate::slices::{FILES, SEED, at, divided, put, replicas};
+use crate::slow_materializers::time_of;
+use dfs_fs::{Fs, When};
+use dfs_sim::{Processes, quiet_with};
+use futures::future::{join, join_all};
+use std::time::Duration;
+
+/// Less than the limit of a fetch, and half that of a client's attempt.
+const PAUSE_MAX: Duration = Duration::from_millis(1400);
+/// Long enough for a materializer to return and to lead a shard again.
+const RECOVERY: Duration = Duration::from_secs(15);
+
+/// Returns the time of `work`, which begins when the process hangs.
+async fn pause(processes: &Processes, fs: &Fs, name: &str, work: impl Future) -> Duration {
+    processes.cut_off(name, true);
+    let time = time_of(fs, work).await;
+    processes.cut_off(name, false);
+    processes.sleep(RECOVERY).await;
+    time
+}
+
+#[test]
+fn clients_leave_a_primary_that_hangs() {
+    quiet_with(SEED, |processes, [writer, reader, _]| async move {
+        // The other materializers join the replica set.
+        processes.sleep(RECOVERY).await;
+        let newcomer = processes.client().await;
+        writer.mkdir(&at("d"), None, false).await.unwrap();
+        reader.session().await.unwrap();
+        let work = async {
+            let write = async |(file, fs)| put(fs, file, 10).await.unwrap();
+            let writes = join_all([&writer, &newcomer].into_iter().enumerate().map(write));
+            let read = async { reader.stat(&at("d"), When::Head).await.unwrap() };
+            join(writes, read).await
+        };
+        let time = pause(&processes, &writer, processes.primary().await, work).await;
+        assert!(time < PAUSE_MAX, "{time:?}");
+    });
+}
+
+#[test]
+fn a_client_leaves_the_primary_of_a_shard_that_hangs() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        divide(&processes, &fs).await;
+        let make_in_each_shard = async |name: &str| {
+            for prefix in ["d/a", "d/i", "d/r"] {
+                let path = at(&format!("{prefix}-{name}"));
+                fs.mkdir(&path, None, false).await.unwrap();
+            }
+        };
+        make_in_each_shard("first").await;
+        for name in replicas(&processes).await {
+            let time = pause(&processes, &fs, name, make_in_each_shard(name)).await;
+            assert!(time < PAUSE_MAX, "{time:?} for {name}");
+        }
+    });
+}
+
+#[test]
+fn a_fetch_leaves_a_holder_that_hangs() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        divided(&processes, &fs, 2).await;
+        for name in replicas(&processes).await {
+            let overwrite = async |file| put(&fs, file, 10).await.unwrap();
+            let work = join_all((0..FILES).step_by(8).map(overwrite));
+            let time = pause(&processes, &fs, name, work).await;
+            assert!(time < PAUSE_MAX, "{time:?} for {name}");
+        }
+    });
+}
+
+#[test]
+fn the_primary_keeps_its_term_while_the_only_sequencer_hangs() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        fs.mkdir(&at("d"), None, false).await.unwrap();
+        processes.until_newest_format().await;
+        let terms = async || Vec::from_iter(processes.statuses().await.iter().map(|it| it.term));
+        let before = terms().await;
+        for (file, outage_ms) in (1500..5000).step_by(450).enumerate() {
+            processes.cut_off(processes.sequencer(), true);
+            let heal = async {
+                processes.sleep(Duration::from_millis(outage_ms)).await;
+                processes.cut_off(processes.sequencer(), false);
+            };
+            join(put(&fs, file, 10), heal).await.0.unwrap();
+            processes.sleep(RECOVERY).await;
+            assert_eq!(terms().await, before, "after {outage_ms} ms");
+        }
+    });
+}
