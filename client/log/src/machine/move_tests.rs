@@ -89,6 +89,8 @@ struct World {
     log: Vec<Bytes>,
     pushed: Vec<Bytes>,
     tickets: Vec<Option<Ticket>>,
+    /// For each record: the first one whose frame it was promised (LOG-A7), or else its own number.
+    promised: Vec<u64>,
     /// Breaks LOG-A4: records are sent again before the seal is applied.
     early: bool,
 }
@@ -102,6 +104,7 @@ impl World {
             log: Vec::new(),
             pushed: Vec::new(),
             tickets: Vec::new(),
+            promised: Vec::new(),
             early: false,
         }
     }
@@ -160,8 +163,11 @@ impl World {
             ..Draft::default()
         };
         let lane = self.lanes.last_mut().unwrap();
+        let nth = self.pushed.len() as u64;
+        let may_join = |it: &u64| lane.machine.tail().check_beside(&draft, Some(*it)).is_ok();
+        self.promised.push((0..nth).find(may_join).unwrap_or(nth));
         let (ticket, _) = lane.machine.push(draft);
-        assert_eq!(ticket.nth(), self.pushed.len() as u64);
+        assert_eq!(ticket.nth(), nth);
         self.pushed.push(record);
         self.tickets.push(Some(ticket));
     }
@@ -275,7 +281,7 @@ proptest! {
             prop_assert!(at == last || lane.machine.is_settled());
         }
         // The count of frames continues through all lanes of a term (FOLD-X5).
-        let mut counts = BTreeMap::new();
+        let (mut counts, mut firsts) = (BTreeMap::new(), Vec::new());
         for lane in &world.lanes {
             let cut = |frame: &&Frame| frame.end_idx() <= lane.length;
             let longest = lane.units.iter().max_by_key(|unit| unit.frames.len()).unwrap();
@@ -284,8 +290,10 @@ proptest! {
                 let n = counts.entry(order.shard).or_insert(0);
                 *n += 1;
                 prop_assert_eq!(order.n, *n);
+                firsts.resize(firsts.len() + frame.header.count as usize, firsts.len() as u64);
             }
         }
+        prop_assert_eq!(firsts, world.promised);
     }
 }
 

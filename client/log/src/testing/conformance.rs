@@ -185,7 +185,7 @@ async fn only_equal_records_share_a_frame(rig: &Rig) {
 }
 
 /// LOG-A7. Another thread may freeze a frame between any two calls, so each case is repeated until a record has joined.
-/// Only that shows that the frame was still open when it refused the record before.
+/// Only then was the frame certainly open when it refused the unfit record.
 async fn a_record_joins_the_frame_of_an_earlier_one_or_is_refused(rig: &Rig) {
     const ATTEMPTS: usize = 1000;
     let appender = rig.one.appender(rig.owner_one).await.unwrap();
@@ -197,18 +197,19 @@ async fn a_record_joins_the_frame_of_an_earlier_one_or_is_refused(rig: &Rig) {
         }
     };
     let earlier = appender.append(draft(2, "earlier")).await.unwrap();
-    let (frozen, mut last) = (earlier.nth(), earlier.await.unwrap().lsn);
+    let mut last = earlier.await.unwrap().lsn;
+    // The numbers say which record the draft is to join, counted from the first one of the open frame.
     let unfit = [
-        (draft(3, "other tag"), None),
-        (draft(2, &"x".repeat(FRAME_BODY_BYTES)), None),
-        (draft(2, "too late"), Some(frozen)),
-        (draft(2, "no such record"), Some(u64::MAX)),
+        (draft(3, "other tag"), 0),
+        (draft(2, &"x".repeat(FRAME_BODY_BYTES)), 0),
+        (draft(2, "too late"), -1),
+        (draft(2, "no such record"), 1),
     ];
-    'cases: for (unfit, other) in unfit {
+    'cases: for (unfit, offset) in unfit {
         for _ in 0..ATTEMPTS {
             let (unfit, second, from) = (unfit.clone(), draft(2, "second"), last + 1);
             let first = appender.append(draft(2, "first")).await.unwrap();
-            assert!(beside(unfit, other.unwrap_or(first.nth())).is_none());
+            assert!(beside(unfit, first.nth().strict_add_signed(offset)).is_none());
             let second = beside(second, first.nth());
             let has_joined = second.is_some();
             last = second.unwrap_or(first).await.unwrap().lsn;
