@@ -4,7 +4,11 @@ use crate::load::{ROOMS, ROOT, large};
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use dfs_fs::{Address, Entry, Fs, Seen, When};
-use futures::TryStreamExt;
+use futures::{StreamExt, TryStreamExt, stream};
+use std::collections::BTreeMap;
+
+/// An hour of load leaves more than 70,000 files.
+const READS_IN_FLIGHT: usize = 64;
 
 /// Reads everything at one LSN.
 pub(crate) async fn read_back(fs: &Fs, lsn: u64) -> Result<Found> {
@@ -14,25 +18,31 @@ pub(crate) async fn read_back(fs: &Fs, lsn: u64) -> Result<Found> {
     for entry in list(fs, directories, when).await? {
         found.directories.insert(name(&entry), entry.value.lsn);
     }
-    for entry in list(fs, lines, when).await? {
-        let bytes = bytes(fs, lines, &entry, when).await?;
-        let text = String::from_utf8_lossy(&bytes).into_owned();
-        let lines = text.lines().map(str::to_string).collect();
-        found.lines.insert(name(&entry), lines);
-    }
-    for entry in list(fs, larges, when).await? {
-        let bytes = bytes(fs, larges, &entry, when).await?;
-        let whole = bytes == large(&name(&entry));
-        found.large.insert(name(&entry), (entry.value.lsn, whole));
-    }
-    for entry in list(fs, registers, when).await? {
-        let bytes = bytes(fs, registers, &entry, when).await?;
-        let value = String::from_utf8_lossy(&bytes).into_owned();
-        found
-            .registers
-            .insert(name(&entry), (value, entry.value.lsn));
-    }
+    let lines_of = |_: &Entry, bytes: Bytes| {
+        let text = String::from_utf8_lossy(&bytes);
+        text.lines().map(str::to_string).collect()
+    };
+    found.lines = files(fs, lines, when, lines_of).await?;
+    let is_whole = |entry: &Entry, bytes| (entry.lsn, bytes == large(&name(entry)));
+    found.large = files(fs, larges, when, is_whole).await?;
+    let value = |entry: &Entry, bytes: Bytes| (String::from_utf8_lossy(&bytes).into(), entry.lsn);
+    found.registers = files(fs, registers, when, value).await?;
     Ok(found)
+}
+
+/// Reads all files of a directory, and returns by their names what `keep` makes of them.
+async fn files<T>(
+    fs: &Fs,
+    room: &str,
+    when: When,
+    keep: fn(&Entry, Bytes) -> T,
+) -> Result<BTreeMap<String, T>> {
+    let read = |entry: Seen<Entry>| async move {
+        let bytes = bytes(fs, room, &entry, when).await?;
+        Ok((name(&entry), keep(&entry, bytes)))
+    };
+    let reads = stream::iter(list(fs, room, when).await?).map(read);
+    reads.buffered(READS_IN_FLIGHT).try_collect().await
 }
 
 async fn list(fs: &Fs, room: &str, when: When) -> Result<Vec<Seen<Entry>>> {
