@@ -91,7 +91,7 @@ pub(crate) struct Landed {
 pub(crate) enum Appended {
     /// The record has this number in the lane.
     Taken { nth: u64 },
-    /// The window is full, or the frame that the record must share (LOG-A7).
+    /// The window is full, or the record cannot join the frame that it must share (LOG-A7).
     Full,
     /// The lane is lost (STATE).
     Refused(Refusal),

@@ -61,10 +61,17 @@ pub(crate) struct Candidacy {
     pub(crate) is_claiming: bool,
     /// True if the node is finding out if the sequencer answers.
     pub(crate) is_probing: bool,
-    /// The last time that it did not. The units and the lane need a moment to reach it again.
-    pub(crate) unanswered_us: u64,
+    pub(crate) outage: Outage,
     /// FOLD-T4: the keep-alive reports this.
     pub(crate) stepped_down: bool,
+}
+
+/// FOLD-T4: the last run of probes that the sequencer has not answered.
+#[derive(Default)]
+pub(crate) struct Outage {
+    /// When the last of them failed.
+    pub(crate) last_us: u64,
+    pub(crate) has_ended: bool,
 }
 
 impl NodeRole {

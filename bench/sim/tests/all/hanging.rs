@@ -1,10 +1,10 @@
-//! Requests continue soon after a machine has begun to hang (FOLD-R11, FOLD-D3, FOLD-T4).
+//! Requests continue soon if a machine hangs (FOLD-R11, FOLD-D3, FOLD-T4).
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
-use crate::shards::divide;
+use crate::shards::{divide, until_served};
 use crate::slices::{FILES, SEED, at, divided, put, replicas};
 use crate::slow_materializers::time_of;
-use dfs_fs::{Fs, When};
+use dfs_fs::{Fs, MAIN_TREE, News, When};
 use dfs_sim::{Processes, quiet_with};
 use futures::future::{join, join_all};
 use std::time::Duration;
@@ -43,6 +43,20 @@ fn clients_leave_a_primary_that_hangs() {
 }
 
 #[test]
+fn a_cache_leaves_a_materializer_that_hangs() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        processes.sleep(RECOVERY).await;
+        fs.session().await.unwrap();
+        let (_watcher, mut notices) = fs.watch(MAIN_TREE);
+        assert_eq!(notices.next().await, News::Reset);
+        let next_stream = async { while notices.next().await != News::Reset {} };
+        let time = pause(&processes, &fs, processes.primary().await, next_stream).await;
+        // A sign of life is due only after a second.
+        assert!(time < PAUSE_MAX + Duration::from_secs(1), "{time:?}");
+    });
+}
+
+#[test]
 fn a_client_leaves_the_primary_of_a_shard_that_hangs() {
     quiet_with(SEED, |processes, [fs, ..]| async move {
         divide(&processes, &fs).await;
@@ -52,8 +66,9 @@ fn a_client_leaves_the_primary_of_a_shard_that_hangs() {
                 fs.mkdir(&path, None, false).await.unwrap();
             }
         };
-        make_in_each_shard("first").await;
         for name in replicas(&processes).await {
+            until_served(&fs, 3).await;
+            make_in_each_shard(&format!("before-{name}")).await;
             let time = pause(&processes, &fs, name, make_in_each_shard(name)).await;
             assert!(time < PAUSE_MAX, "{time:?} for {name}");
         }

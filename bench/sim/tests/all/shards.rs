@@ -34,7 +34,7 @@ async fn names(fs: &Fs, path: &str) -> Vec<String> {
 }
 
 /// Waits until there are this many shards, each with a primary of its own that may write.
-async fn until_served(fs: &Fs, shards: usize) {
+pub(crate) async fn until_served(fs: &Fs, shards: usize) {
     for _ in 0..LOOKS {
         let list = fs.shards().await.unwrap().value;
         let map = list.map.unwrap();

@@ -137,7 +137,7 @@ impl Dialog {
         let begun = self.env.now();
         let intended = match patience {
             Patience::OneAttempt => intended_wait(&op),
-            Patience::WholeRequest => limit(),
+            Patience::WholeRequest => self.config.timeout,
         };
         reading.attempts.add(self, &address, op, deadline);
         let asked = std::future::poll_fn(|cx| reading.attempts.poll_next(cx));

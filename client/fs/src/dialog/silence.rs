@@ -7,10 +7,12 @@ use dfs_wire::v1;
 use dfs_wire::v1::request::Op;
 use tokio::time::Instant;
 
-use super::Dialog;
+use super::{Dialog, KnownLink};
 
 /// The sequencer is first asked after this wait. It notices the silence of a member after 500 ms (LOG-D5).
 const SUSPECTED_AFTER: Duration = Duration::from_millis(700);
+/// Two lists this far apart must agree, because a new leader lists a member as gone until its first keep-alive.
+const CONFIRMED_AFTER: Duration = Duration::from_millis(200);
 
 /// The materializers that were gone in the newest list of members.
 pub(super) struct Gone {
@@ -48,8 +50,8 @@ pub(super) fn intended_wait(op: &Op) -> Duration {
 }
 
 impl Dialog {
-    /// Waits for an answer from `address`. Returns `None` after `limit`, or once that materializer is gone. Its silence is
-    /// no sign of that during the time `intended`.
+    /// Waits for an answer from `address`. Returns `None` after `limit`, or once that materializer is gone.
+    /// `intended` is how long the materializer was asked to wait. That time does not count as silence.
     pub(crate) async fn answer_of<T>(
         &self,
         address: &str,
@@ -71,17 +73,29 @@ impl Dialog {
 
     /// The pauses grow, so that the clients of a cluster that is only slow add little to its load.
     async fn until_gone(&self, address: &str) {
-        let (silent_since, mut pause) = (self.env.now() - SUSPECTED_AFTER, SUSPECTED_AFTER / 4);
-        loop {
-            // Without a new list, the request waits until its limit.
-            let _ = self.refresh_failed_places().await;
-            let is_gone = |gone: &Gone| gone.has(address, silent_since);
-            if self.gone.lock().as_ref().is_some_and(is_gone) {
-                return self.places.failed(address);
-            }
+        let mut pause = SUSPECTED_AFTER / 4;
+        while !(self.is_gone(address).await && self.stays_gone(address).await) {
             self.env.sleep(pause).await;
             pause = pause.saturating_mul(2);
         }
+        self.places.failed(address);
+        // The attempt may be opening the stream, and is no longer polled. Later ones would wait for it.
+        let is_usable =
+            |at: &String, link: &mut KnownLink| at != address || link.cell.initialized();
+        self.links.lock().retain(is_usable);
+    }
+
+    async fn stays_gone(&self, address: &str) -> bool {
+        self.env.sleep(CONFIRMED_AFTER).await;
+        self.is_gone(address).await
+    }
+
+    /// Returns false if there is no recent list. The request then waits until its limit.
+    async fn is_gone(&self, address: &str) -> bool {
+        let recent = self.env.now() - CONFIRMED_AFTER / 2;
+        let _ = self.refresh_failed_places().await;
+        let gone = self.gone.lock();
+        gone.as_ref().is_some_and(|it| it.has(address, recent))
     }
 }
 

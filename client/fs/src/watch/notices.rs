@@ -20,7 +20,9 @@ use crate::dialog::{SLOW_FROM, silent};
 use crate::fs::Fs;
 use crate::ops::{too_old, unexpected_answer};
 
-/// A stream is given up after this silence. It sends a sign of life each second, and may have to wait for an election.
+/// A stream sends a sign of life this often.
+const SIGN_EVERY: Duration = Duration::from_secs(1);
+/// A stream is given up after this silence, or once its materializer is gone. It may have to wait for an election.
 const SILENCE_MAX: Duration = Duration::from_secs(4);
 /// The most steps that wait for the stream: a whole cache can be watched at once.
 const QUEUE_MAX: usize = 1 << 20;
@@ -147,9 +149,13 @@ impl Notices {
     }
 
     async fn receive(&mut self, news: Answers<v1::WatchNews>) -> Result<News, Refusal> {
-        let (env, left) = (self.fs.env(), self.fs.shared.dialog.left(self.deadline));
-        let received = env.timeout(left, next_of(self.news.insert(news))).await;
-        let news = received.unwrap_or_else(|_| Err(silent(&self.address)))?;
+        let (env, dialog) = (self.fs.env(), &self.fs.shared.dialog);
+        let (left, next) = (dialog.left(self.deadline), next_of(self.news.insert(news)));
+        let until_sign = left.saturating_sub(SILENCE_MAX - SIGN_EVERY);
+        let received = dialog
+            .answer_of(&self.address, until_sign, left, next)
+            .await;
+        let news = received.unwrap_or_else(|| Err(silent(&self.address)))?;
         if self.line.lock().queue.is_none() {
             return Err(unavailable("it has not taken all watches"));
         }

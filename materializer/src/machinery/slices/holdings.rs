@@ -17,6 +17,8 @@ use crate::view::{ALL_BUCKETS, Buckets, KeySet, Share, all_keys};
 
 /// The others are asked this often what they store, so that one which was silent is used again.
 const EVERY: Duration = Duration::from_secs(2);
+/// A request waits this long even if its node is listed as gone, because a new leader has not heard all members yet.
+const SUSPECTED_AFTER: Duration = Duration::from_millis(500);
 
 pub(crate) fn running(members: &v1::Members) -> impl Iterator<Item = &v1::Member> {
     let all = members.members.iter();
@@ -74,7 +76,7 @@ async fn ask(hub: &RoleHub, node_id: u64, wanted: Asked) -> Result<Answer, Refus
     let answer = tokio::select! {
         biased;
         answer = asked => answer.and_then(|it| it.answer.ok_or_else(invalid)),
-        () = until_gone(hub, node_id) => Err(Refusal::new(Code::Unavailable, &member.address, "it does not answer")),
+        () = until_gone(hub, node_id), if !is_scan => Err(Refusal::new(Code::Unavailable, &member.address, "it does not answer")),
     };
     let held = match &answer {
         Ok(Answer::Page(page)) if !is_scan => {
@@ -101,6 +103,7 @@ async fn ask(hub: &RoleHub, node_id: u64, wanted: Asked) -> Result<Answer, Refus
 
 /// The sequencer notices a node that hangs sooner than the stream to that node does.
 async fn until_gone(hub: &RoleHub, node_id: u64) {
+    hub.env.sleep(SUSPECTED_AFTER).await;
     let is_gone = |all: &Arc<v1::Members>| all.get(node_id).is_some_and(|it| it.gone);
     if hub.members.clone().wait_for(is_gone).await.is_err() {
         std::future::pending().await

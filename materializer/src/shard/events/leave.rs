@@ -77,9 +77,9 @@ impl<A> Shard<A> {
             return Ok(());
         };
         let ticket = first.ticket;
-        let is_stuck = self.clocks.now_us.saturating_sub(first.since_us) > PROBED_FROM_US;
+        let is_delayed = self.clocks.now_us.saturating_sub(first.since_us) > PROBED_FROM_US;
         let may_probe = !self.candidacy.is_probing && !self.external.lane_is_full;
-        if is_stuck && may_probe && self.has_heir()? {
+        if is_delayed && may_probe && self.has_heir()? {
             self.candidacy.is_probing = true;
             self.begin(Task::Probe(ticket));
         }
@@ -89,13 +89,18 @@ impl<A> Shard<A> {
     /// Notes whether the sequencer answered while the plan of this ticket was delayed.
     pub(crate) fn probed(&mut self, ticket: PlanId, answers: bool) {
         self.candidacy.is_probing = false;
-        let now_us = self.clocks.now_us;
-        if !answers {
-            self.candidacy.unanswered_us = now_us;
+        let Some(first) = self.records.first().filter(|it| it.ticket == ticket) else {
+            return;
+        };
+        let (now_us, outage) = (self.clocks.now_us, &mut self.candidacy.outage);
+        // A link that loses some probes must not protect a stuck primary for ever.
+        let had_outage = outage.has_ended && outage.last_us > first.since_us;
+        if !answers && !had_outage {
+            (outage.last_us, outage.has_ended) = (now_us, false);
         }
-        let first = self.records.first().filter(|it| it.ticket == ticket);
-        let since_us = first.map(|it| it.since_us.max(self.candidacy.unanswered_us));
-        let is_stuck = since_us.is_some_and(|us| now_us.saturating_sub(us) > UNFOLDED_MAX_US);
+        outage.has_ended |= answers;
+        let delay_us = now_us.saturating_sub(first.since_us.max(outage.last_us));
+        let is_stuck = answers && delay_us > UNFOLDED_MAX_US;
         let Some(primary) = self.node_role.primary().filter(|_| is_stuck) else {
             return;
         };
