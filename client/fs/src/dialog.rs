@@ -24,7 +24,7 @@ use dfs_rpc::trace::{Span, TraceContext, Who, current, is_decided, waits_for};
 use dfs_wire::v1::request::Op;
 use dfs_wire::{Refusal, v1};
 use parking_lot::Mutex;
-use tokio::sync::OnceCell;
+use tokio::sync::{OnceCell, watch};
 use tokio::time::Instant;
 
 pub(crate) use grants::with_opened;
@@ -55,7 +55,7 @@ pub(crate) struct Dialog {
     pub(crate) config: FsConfig,
     pub(crate) routes: Routes,
     pub(crate) places: Places,
-    gone: Mutex<Option<Gone>>,
+    gone: watch::Sender<Gone>,
     readers: Mutex<Readers>,
     pub(crate) newest: Newest,
     pub(crate) continuity: Continuity,
@@ -76,7 +76,7 @@ impl Dialog {
         Dialog {
             routes: Routes::default(),
             places: Places::new(env.random_u64()),
-            gone: Mutex::default(),
+            gone: watch::Sender::default(),
             readers: Mutex::default(),
             newest: Newest::default(),
             continuity: Continuity::default(),

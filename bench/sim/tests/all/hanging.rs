@@ -32,10 +32,10 @@ fn clients_leave_a_primary_that_hangs() {
         writer.mkdir(&at("d"), None, false).await.unwrap();
         reader.session().await.unwrap();
         let work = async {
-            let write = async |(file, fs)| put(fs, file, 10).await.unwrap();
-            let writes = join_all([&writer, &newcomer].into_iter().enumerate().map(write));
-            let read = async { reader.stat(&at("d"), When::Head).await.unwrap() };
-            join(writes, read).await
+            // Requests that begin together also suspect the primary together.
+            let write = async |file| put([&writer, &newcomer][file % 2], file, 10).await.unwrap();
+            let read = async |_| reader.stat(&at("d"), When::Head).await.unwrap();
+            join(join_all((0..32).map(write)), join_all((0..32).map(read))).await
         };
         let time = pause(&processes, &writer, processes.primary().await, work).await;
         assert!(time < PAUSE_MAX, "{time:?}");

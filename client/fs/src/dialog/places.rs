@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::{Dialog, Gone, Pauses};
+use super::{Dialog, Pauses};
 
 #[derive(Default)]
 pub(crate) struct Places {
@@ -203,7 +203,8 @@ impl Dialog {
     pub(crate) async fn refresh_places(&self) -> Result<(), Refusal> {
         let status = self.connector.sequencer().await?.status().await?;
         let members = status.members.unwrap_or_default();
-        *self.gone.lock() = Some(Gone::of(&members, self.env.now()));
+        self.gone
+            .send_modify(|it| it.learn(&members, self.env.now()));
         self.places.learn(&members);
         self.places.heard_of(status.next_lsn.saturating_sub(1));
         Ok(())

@@ -1,5 +1,6 @@
 //! Stops waiting for a materializer that the sequencer lists as gone (FOLD-R11). A machine that hangs closes no connection.
 
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -11,32 +12,48 @@ use super::{Dialog, KnownLink};
 
 /// The sequencer is first asked after this wait. It notices the silence of a member after 500 ms (LOG-D5).
 const SUSPECTED_AFTER: Duration = Duration::from_millis(700);
-/// Two lists this far apart must agree, because a new leader lists a member as gone until its first keep-alive.
-const CONFIRMED_AFTER: Duration = Duration::from_millis(200);
+/// The pause before it is asked again. It doubles while the materializer is not gone.
+const FIRST_PAUSE: Duration = Duration::from_millis(200);
+/// Lists this far apart must agree, because a new leader lists a member as gone until its first keep-alive.
+const CONFIRMED_AFTER: Duration = Duration::from_millis(150);
+/// After this time without a list, a materializer may have returned unnoticed.
+const LIST_LASTS: Duration = Duration::from_secs(1);
 
-/// The materializers that were gone in the newest list of members.
+/// The materializers that are gone in the newest list of members. All requests of a client share it.
+#[derive(Default)]
 pub(super) struct Gone {
-    /// Empty if all were gone, because it is then more likely that the sequencer is cut off.
-    addresses: Vec<String>,
-    listed: Instant,
+    /// The time of the first list, by address. Empty if all are gone, because it is then more likely that the sequencer
+    /// is cut off.
+    since: BTreeMap<String, Instant>,
+    listed: Option<Instant>,
 }
 
 impl Gone {
-    pub(super) fn of(members: &v1::Members, listed: Instant) -> Gone {
+    pub(super) fn learn(&mut self, members: &v1::Members, now: Instant) {
+        let mut before = std::mem::take(&mut self.since);
+        if self
+            .listed
+            .replace(now)
+            .is_some_and(|it| now - it > LIST_LASTS)
+        {
+            before.clear();
+        }
         let all = members.members.iter().filter(|it| it.is_materializer());
         let (gone, live): (Vec<_>, Vec<_>) = all.partition(|it| it.gone);
-        // A new member may have the address of a former one.
-        let is_free = |address: &String| live.iter().all(|it| it.address != *address);
-        let addresses = gone.into_iter().map(|it| it.address.clone());
-        let addresses = addresses.filter(|it| !live.is_empty() && is_free(it));
-        Gone {
-            addresses: addresses.collect(),
-            listed,
+        for address in gone.into_iter().map(|it| &it.address) {
+            // A new member may have the address of a former one.
+            if !live.is_empty() && live.iter().all(|it| it.address != *address) {
+                let since = before.get(address).copied().unwrap_or(now);
+                self.since.insert(address.clone(), since);
+            }
         }
     }
 
-    fn has(&self, address: &str, listed_after: Instant) -> bool {
-        self.listed > listed_after && self.addresses.iter().any(|it| it == address)
+    fn confirms(&self, address: &str, silent_since: Instant) -> bool {
+        let both = self.since.get(address).zip(self.listed);
+        both.is_some_and(|(since, listed)| {
+            listed > silent_since && listed - *since >= CONFIRMED_AFTER
+        })
     }
 }
 
@@ -71,12 +88,13 @@ impl Dialog {
         }
     }
 
-    /// The pauses grow, so that the clients of a cluster that is only slow add little to its load.
     async fn until_gone(&self, address: &str) {
-        let mut pause = SUSPECTED_AFTER / 4;
-        while !(self.is_gone(address).await && self.stays_gone(address).await) {
-            self.env.sleep(pause).await;
-            pause = pause.saturating_mul(2);
+        let (mut lists, silent_since) = (self.gone.subscribe(), self.env.now() - SUSPECTED_AFTER);
+        let is_confirmed = |gone: &Gone| gone.confirms(address, silent_since);
+        tokio::select! {
+            biased;
+            () = async { drop(lists.wait_for(is_confirmed).await) } => {}
+            () = self.keep_asking_about(address) => {}
         }
         self.places.failed(address);
         // The attempt may be opening the stream, and is no longer polled. Later ones would wait for it.
@@ -85,17 +103,17 @@ impl Dialog {
         self.links.lock().retain(is_usable);
     }
 
-    async fn stays_gone(&self, address: &str) -> bool {
-        self.env.sleep(CONFIRMED_AFTER).await;
-        self.is_gone(address).await
-    }
-
-    /// Returns false if there is no recent list. The request then waits until its limit.
-    async fn is_gone(&self, address: &str) -> bool {
-        let recent = self.env.now() - CONFIRMED_AFTER / 2;
-        let _ = self.refresh_failed_places().await;
-        let gone = self.gone.lock();
-        gone.as_ref().is_some_and(|it| it.has(address, recent))
+    /// Never returns. The pauses grow, so that the clients of a cluster that is only slow add little to its load.
+    async fn keep_asking_about(&self, address: &str) {
+        let mut pause = FIRST_PAUSE;
+        loop {
+            let _ = self.refresh_failed_places().await; // without a list, the request waits until its limit
+            if self.gone.borrow().since.contains_key(address) {
+                pause = FIRST_PAUSE;
+            }
+            self.env.sleep(pause).await;
+            pause = pause.saturating_mul(2);
+        }
     }
 }
 
@@ -103,12 +121,15 @@ impl Dialog {
 mod tests {
     use super::{Duration, Gone, v1};
 
-    #[test]
-    fn a_materializer_is_left_only_for_a_live_one_at_another_address() {
-        let begun = dfs_env::Env::real().now();
-        let listed = begun + Duration::from_secs(1);
-        let gone = |all: &[(&str, bool)]| {
-            let members = all.iter().map(|(address, gone)| v1::Member {
+    /// Addresses, and whether they are gone.
+    type List = &'static [(&'static str, bool)];
+    const ONE_OF_TWO: List = &[("a", true), ("b", false)];
+
+    /// Returns whether a request that has waited since 300 ms leaves `a` after these lists, each with its time in ms.
+    fn leaves(lists: &[(u64, List)]) -> bool {
+        let (start, mut gone) = (dfs_env::Env::real().now(), Gone::default());
+        for (ms, list) in lists {
+            let members = list.iter().map(|(address, gone)| v1::Member {
                 address: (*address).into(),
                 roles: vec!["materializer".into()],
                 gone: *gone,
@@ -118,13 +139,31 @@ mod tests {
                 members: members.collect(),
                 ..v1::Members::default()
             };
-            Gone::of(&members, listed)
-        };
-        let one_of_two = gone(&[("a", true), ("b", false)]);
-        assert!(one_of_two.has("a", begun));
-        assert!(!one_of_two.has("b", begun));
-        assert!(!one_of_two.has("a", listed), "it may have returned");
-        assert!(!gone(&[("a", true), ("b", true)]).has("a", begun));
-        assert!(!gone(&[("a", true), ("a", false)]).has("a", begun));
+            gone.learn(&members, start + Duration::from_millis(*ms));
+        }
+        gone.confirms("a", start + Duration::from_millis(300))
+    }
+
+    #[test]
+    fn a_materializer_is_left_only_for_a_live_one_at_another_address() {
+        let twice = |list| leaves(&[(800, list), (1000, list)]);
+        assert!(twice(ONE_OF_TWO));
+        assert!(!twice(&[("a", false), ("b", true)]));
+        assert!(!twice(&[("a", true), ("b", true)]));
+        assert!(!twice(&[("a", true), ("a", false)]));
+    }
+
+    #[test]
+    fn only_recent_lists_that_agree_for_a_while_count() {
+        let at = |times: [u64; 2]| leaves(&times.map(|ms| (ms, ONE_OF_TWO)));
+        assert!(!at([800, 900]), "too close");
+        assert!(!at([800, 5000]), "too far apart");
+        assert!(!at([0, 200]), "older than the request");
+        let returned: List = &[("a", false), ("b", false)];
+        assert!(!leaves(&[
+            (800, ONE_OF_TWO),
+            (900, returned),
+            (1000, ONE_OF_TWO)
+        ]));
     }
 }

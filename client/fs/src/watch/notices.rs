@@ -209,8 +209,8 @@ impl Notices {
             next_of(&mut news).await?;
             Ok::<_, Refusal>(news)
         };
-        let opened = env.timeout(SILENCE_MAX, opened).await;
-        self.news = Some(opened.unwrap_or_else(|_| Err(silent(address)))?);
+        let opened = dialog.answer_of(address, Duration::ZERO, SILENCE_MAX, opened);
+        self.news = Some(opened.await.unwrap_or_else(|| Err(silent(address)))?);
         self.deadline = env.now() + SILENCE_MAX;
         self.line.lock().queue = Some(queue);
         Ok(News::Reset)

@@ -17,8 +17,8 @@ use crate::view::{ALL_BUCKETS, Buckets, KeySet, Share, all_keys};
 
 /// The others are asked this often what they store, so that one which was silent is used again.
 const EVERY: Duration = Duration::from_secs(2);
-/// A request waits this long even if its node is listed as gone, because a new leader has not heard all members yet.
-const SUSPECTED_AFTER: Duration = Duration::from_millis(500);
+/// A node must stay gone for this time, because a new leader lists a member as gone until its first keep-alive.
+const CONFIRMED_AFTER: Duration = Duration::from_millis(200);
 
 pub(crate) fn running(members: &v1::Members) -> impl Iterator<Item = &v1::Member> {
     let all = members.members.iter();
@@ -103,11 +103,15 @@ async fn ask(hub: &RoleHub, node_id: u64, wanted: Asked) -> Result<Answer, Refus
 
 /// The sequencer notices a node that hangs sooner than the stream to that node does.
 async fn until_gone(hub: &RoleHub, node_id: u64) {
-    hub.env.sleep(SUSPECTED_AFTER).await;
     let is_gone = |all: &Arc<v1::Members>| all.get(node_id).is_some_and(|it| it.gone);
-    if hub.members.clone().wait_for(is_gone).await.is_err() {
-        std::future::pending().await
+    let mut members = hub.members.clone();
+    while members.wait_for(is_gone).await.is_ok() {
+        hub.env.sleep(CONFIRMED_AFTER).await;
+        if is_gone(&hub.members()) {
+            return;
+        }
     }
+    std::future::pending().await
 }
 
 /// Such a node says what it holds at once, but lets each request for rows wait.
