@@ -43,17 +43,37 @@ fn clients_leave_a_primary_that_hangs() {
 }
 
 #[test]
-fn a_cache_leaves_a_materializer_that_hangs() {
+fn a_long_read_leaves_a_materializer_that_hangs() {
     quiet_with(SEED, |processes, [fs, ..]| async move {
         processes.sleep(RECOVERY).await;
-        fs.session().await.unwrap();
-        let (_watcher, mut notices) = fs.watch(MAIN_TREE);
-        assert_eq!(notices.next().await, News::Reset);
-        let next_stream = async { while notices.next().await != News::Reset {} };
-        let time = pause(&processes, &fs, processes.primary().await, next_stream).await;
-        // A sign of life is due only after a second.
-        assert!(time < PAUSE_MAX + Duration::from_secs(1), "{time:?}");
+        let lsn = fs.mkdir(&at("d"), None, false).await.unwrap().lsn;
+        let refold = async { fs.digest(Some(lsn)).await.unwrap() };
+        let time = pause(&processes, &fs, processes.primary().await, refold).await;
+        assert!(time < PAUSE_MAX, "{time:?}");
+
+        fs.mkdir(&at("e"), None, false).await.unwrap();
+        let snapshot = async { fs.take_snapshot().await.unwrap() };
+        let time = pause(&processes, &fs, processes.primary().await, snapshot).await;
+        assert!(time < 2 * PAUSE_MAX, "{time:?}");
     });
+}
+
+#[test]
+fn a_cache_leaves_a_materializer_that_hangs() {
+    // A caller that also waits for other events drops the future again and again.
+    for patience in [RECOVERY, Duration::from_millis(100)] {
+        quiet_with(SEED, move |processes, [fs, ..]| async move {
+            processes.sleep(RECOVERY).await;
+            fs.session().await.unwrap();
+            let (_watcher, mut notices) = fs.watch(MAIN_TREE);
+            assert_eq!(notices.next().await, News::Reset);
+            let mut next = async || fs.env().timeout(patience, notices.next()).await.ok();
+            let next_stream = async { while next().await != Some(News::Reset) {} };
+            let time = pause(&processes, &fs, processes.primary().await, next_stream).await;
+            // A sign of life is due only after a second.
+            assert!(time < PAUSE_MAX + Duration::from_secs(1), "{time:?}");
+        });
+    }
 }
 
 #[test]

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use dfs_wire::v1;
 use dfs_wire::v1::request::Op;
@@ -13,9 +14,6 @@ use tokio::time::Instant;
 
 use super::link::Link;
 use super::{Dialog, Failed};
-
-/// An attempt is given up after this many attempt timeouts, because the reads of a mount have no deadline.
-const TIMEOUTS_MAX: u32 = 10;
 
 type Answered = Result<v1::Answer, Failed>;
 
@@ -62,8 +60,7 @@ impl<'a> Attempts<'a> {
     }
 
     /// Drops old attempts. Also drops those whose stream is not open: it may never open, and other requests wait for it.
-    pub(super) fn prune(&mut self, dialog: &Dialog) {
-        let age_max = dialog.config.attempt_timeout.saturating_mul(TIMEOUTS_MAX);
+    pub(super) fn prune(&mut self, dialog: &Dialog, age_max: Duration) {
         self.0
             .retain(|it| it.link.initialized() && dialog.env.now() - it.sent < age_max);
     }

@@ -17,12 +17,15 @@ use super::readers::is_look_up;
 use super::silence::intended_wait;
 use super::{Dialog, Pauses, Retried};
 
+/// An ordinary attempt is given up after this many attempt timeouts, because the reads of a mount have no deadline.
+const TIMEOUTS_MAX: u32 = 10;
+
 /// How long one attempt may take.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Patience {
     /// Until the attempt timeout of the configuration. Then another replica is asked.
     OneAttempt,
-    /// Until the deadline of the request, because the answer takes long to compute.
+    /// Until the deadline of the request or until the materializer is gone, because the answer takes long to compute.
     WholeRequest,
 }
 
@@ -135,17 +138,14 @@ impl Dialog {
             None => Box::pin(self.place_within(shard, limit(), patience)).await?,
         };
         let begun = self.env.now();
-        let intended = match patience {
-            Patience::OneAttempt => intended_wait(&op),
-            Patience::WholeRequest => self.config.timeout,
-        };
+        let due = begun + intended_wait(&op);
         reading.attempts.add(self, &address, op, deadline);
         let asked = std::future::poll_fn(|cx| reading.attempts.poll_next(cx));
-        let (address, answered) = match self.answer_of(&address, intended, limit(), asked).await {
+        let (address, answered) = match self.answer_of(&address, due, limit(), asked).await {
             Some((address, answered)) => (address, Some(answered)),
             None => (address, None),
         };
-        reading.attempts.prune(self);
+        reading.attempts.prune(self, self.oldest_attempt(patience));
         let answer = answered.as_ref().and_then(|it| it.as_ref().ok());
         if is_at_reader && !self.accept_from_reader(&address, answer, reading.floor.lsn) {
             return Err(Unanswered::Refused(silent(&address), None));
@@ -165,17 +165,24 @@ impl Dialog {
                 _ => self.older(&address, answer.lsn, &reading.floor),
             },
             Some(Err(failed)) => failed.into_refusal(),
-            None => match patience {
-                Patience::OneAttempt => silent(&address),
-                Patience::WholeRequest => {
-                    return Err(Unanswered::TimeIsUp(silent("the materializer")));
-                }
-            },
+            None if patience == Patience::WholeRequest && self.left(deadline).is_zero() => {
+                return Err(Unanswered::TimeIsUp(silent("the materializer")));
+            }
+            None => silent(&address),
         };
         if asks_again(refusal.code()) {
             Box::pin(self.look_elsewhere(shard, &address, &refusal, deadline)).await;
         }
         Err(Unanswered::Refused(refusal, Some(address)))
+    }
+
+    /// Returns the age up to which a late answer counts.
+    fn oldest_attempt(&self, patience: Patience) -> Duration {
+        match patience {
+            Patience::OneAttempt => self.config.attempt_timeout.saturating_mul(TIMEOUTS_MAX),
+            // A materializer that was only gone for a moment may be close to the end of its work.
+            Patience::WholeRequest => Duration::MAX,
+        }
     }
 
     /// Asks the sequencer for the materializers, and returns the address of one.

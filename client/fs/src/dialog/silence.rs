@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::Duration;
 
+use dfs_env::Backoff;
 use dfs_wire::v1;
 use dfs_wire::v1::request::Op;
 use tokio::time::Instant;
@@ -12,8 +13,11 @@ use super::{Dialog, KnownLink};
 
 /// The sequencer is first asked after this wait. It notices the silence of a member after 500 ms (LOG-D5).
 const SUSPECTED_AFTER: Duration = Duration::from_millis(700);
-/// The pause before it is asked again. It doubles while the materializer is not gone.
-const FIRST_PAUSE: Duration = Duration::from_millis(200);
+/// The pauses before it is asked again. They grow, so that the clients of a cluster that is only slow add little to its load.
+const BACKOFF: Backoff = Backoff {
+    first: Duration::from_millis(200),
+    longest: Duration::from_secs(5),
+};
 /// Lists this far apart must agree, because a new leader lists a member as gone until its first keep-alive.
 const CONFIRMED_AFTER: Duration = Duration::from_millis(150);
 /// After this time without a list, a materializer may have returned unnoticed.
@@ -68,15 +72,15 @@ pub(super) fn intended_wait(op: &Op) -> Duration {
 
 impl Dialog {
     /// Waits for an answer from `address`. Returns `None` after `limit`, or once that materializer is gone.
-    /// `intended` is how long the materializer was asked to wait. That time does not count as silence.
+    /// Its silence counts from `due` on. That is later than the request if it was asked to wait.
     pub(crate) async fn answer_of<T>(
         &self,
         address: &str,
-        intended: Duration,
+        due: Instant,
         limit: Duration,
         answer: impl Future<Output = T>,
     ) -> Option<T> {
-        let (mut answer, usual) = (pin!(answer), limit.min(intended + SUSPECTED_AFTER));
+        let (mut answer, usual) = (pin!(answer), limit.min(self.left(due + SUSPECTED_AFTER)));
         match self.env.timeout(usual, &mut answer).await {
             Err(_) if usual < limit => {}
             answered => return answered.ok(),
@@ -84,12 +88,12 @@ impl Dialog {
         tokio::select! {
             biased;
             answered = self.env.timeout(limit - usual, answer) => answered.ok(),
-            () = Box::pin(self.until_gone(address)) => None,
+            () = Box::pin(self.until_gone(address, due)) => None,
         }
     }
 
-    async fn until_gone(&self, address: &str) {
-        let (mut lists, silent_since) = (self.gone.subscribe(), self.env.now() - SUSPECTED_AFTER);
+    async fn until_gone(&self, address: &str, silent_since: Instant) {
+        let mut lists = self.gone.subscribe();
         let is_confirmed = |gone: &Gone| gone.confirms(address, silent_since);
         tokio::select! {
             biased;
@@ -103,16 +107,16 @@ impl Dialog {
         self.links.lock().retain(is_usable);
     }
 
-    /// Never returns. The pauses grow, so that the clients of a cluster that is only slow add little to its load.
+    /// Never returns.
     async fn keep_asking_about(&self, address: &str) {
-        let mut pause = FIRST_PAUSE;
+        let mut pause = Duration::ZERO;
         loop {
             let _ = self.refresh_failed_places().await; // without a list, the request waits until its limit
-            if self.gone.borrow().since.contains_key(address) {
-                pause = FIRST_PAUSE;
-            }
+            pause = match self.gone.borrow().since.contains_key(address) {
+                true => BACKOFF.first,
+                false => BACKOFF.after(pause),
+            };
             self.env.sleep(pause).await;
-            pause = pause.saturating_mul(2);
         }
     }
 }

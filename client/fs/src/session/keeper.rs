@@ -143,7 +143,7 @@ impl Keeper {
         let asked = dialog.ask_at(&address, request, None, deadline);
         let heard = tokio::select! {
             biased;
-            heard = dialog.answer_of(&address, Duration::ZERO, patience, asked) => heard,
+            heard = dialog.answer_of(&address, sent, patience, asked) => heard,
             // Changes wait for the keeper, so it stops waiting when another request has learned of a successor.
             () = dialog.places.until_replaced(CONTROL_SHARD, &address) => return Err(silent(&address)),
         };

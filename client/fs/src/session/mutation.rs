@@ -263,8 +263,8 @@ struct Mutation {
 impl Mutation {
     async fn run(&mut self, session: &Session, mut grant: Grant) -> Outcome {
         loop {
-            self.send(&grant);
-            let refusal = match self.listen(&grant).await {
+            let address = self.send(&grant);
+            let refusal = match self.listen(&address).await {
                 Ok(committed) => return Outcome::Committed(committed),
                 Err(refusal) => refusal,
             };
@@ -352,8 +352,8 @@ impl Mutation {
         self.unanswered || !self.heard.is_empty()
     }
 
-    /// Sends a new attempt, under the term by which it is routed.
-    fn send(&mut self, grant: &Grant) {
+    /// Sends a new attempt, under the term by which it is routed. Returns the address that it is sent to.
+    fn send(&mut self, grant: &Grant) -> String {
         self.attempt += 1;
         self.sent += 1;
         let attempt = self.attempt;
@@ -381,6 +381,7 @@ impl Mutation {
             self.unanswered = true;
             self.heard.clear();
         }
+        let address = primary.clone();
         self.heard.push(Box::pin(async move {
             let sent = dialog.env.now();
             let answered = dialog.ask_at(&primary, op, Some(slot), deadline).await;
@@ -391,19 +392,21 @@ impl Mutation {
                 answered,
             }
         }));
+        address
     }
 
     /// Waits until the last attempt is answered, or any attempt reports success. If an attempt is silent for too
     /// long, returns, but still accepts its answer later.
-    async fn listen(&mut self, grant: &Grant) -> Result<Committed, Refusal> {
-        let (dialog, route) = (self.dialog.clone(), self.route.clone());
-        let (address, left) = match &route {
+    async fn listen(&mut self, address: &str) -> Result<Committed, Refusal> {
+        let (dialog, now) = (self.dialog.clone(), self.dialog.env.now());
+        let left = self.deadline.saturating_duration_since(now);
+        let left = match self.route {
             // The other half is for the primary of the cluster (FOLD-L9).
-            Route::Shard { address, .. } => (address, dialog.left(self.deadline) / 2),
-            Route::Primary | Route::PrimaryOnly => (&grant.primary, dialog.left(self.deadline)),
+            Route::Shard { .. } => left / 2,
+            Route::Primary | Route::PrimaryOnly => left,
         };
         let patience = dialog.config.attempt_timeout.min(left);
-        let listened = dialog.answer_of(address, Duration::ZERO, patience, async {
+        let listened = dialog.answer_of(address, now, patience, async {
             while let Some(heard) = self.heard.next().await {
                 let attempt = heard.attempt;
                 let outcome = self.weigh(heard);

@@ -151,10 +151,8 @@ impl Notices {
     async fn receive(&mut self, news: Answers<v1::WatchNews>) -> Result<News, Refusal> {
         let (env, dialog) = (self.fs.env(), &self.fs.shared.dialog);
         let (left, next) = (dialog.left(self.deadline), next_of(self.news.insert(news)));
-        let until_sign = left.saturating_sub(SILENCE_MAX - SIGN_EVERY);
-        let received = dialog
-            .answer_of(&self.address, until_sign, left, next)
-            .await;
+        let due = self.deadline - (SILENCE_MAX - SIGN_EVERY);
+        let received = dialog.answer_of(&self.address, due, left, next).await;
         let news = received.unwrap_or_else(|| Err(silent(&self.address)))?;
         if self.line.lock().queue.is_none() {
             return Err(unavailable("it has not taken all watches"));
@@ -209,7 +207,7 @@ impl Notices {
             next_of(&mut news).await?;
             Ok::<_, Refusal>(news)
         };
-        let opened = dialog.answer_of(address, Duration::ZERO, SILENCE_MAX, opened);
+        let opened = dialog.answer_of(address, env.now(), SILENCE_MAX, opened);
         self.news = Some(opened.await.unwrap_or_else(|| Err(silent(address)))?);
         self.deadline = env.now() + SILENCE_MAX;
         self.line.lock().queue = Some(queue);
