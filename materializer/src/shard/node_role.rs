@@ -70,8 +70,27 @@ pub(crate) struct Candidacy {
 #[derive(Default)]
 pub(crate) struct Outage {
     /// When the last of them failed.
-    pub(crate) last_us: u64,
-    pub(crate) has_ended: bool,
+    last_us: u64,
+    has_ended: bool,
+}
+
+impl Outage {
+    /// Notes a failed probe for a record that is in flight since `since_us`. Only one outage counts for each record, so
+    /// that a link which loses some probes does not protect a stuck primary for ever.
+    pub(crate) fn prolong(&mut self, now_us: u64, since_us: u64) {
+        if !(self.has_ended && self.last_us > since_us) {
+            (self.last_us, self.has_ended) = (now_us, false);
+        }
+    }
+
+    pub(crate) fn end(&mut self) {
+        self.has_ended = true;
+    }
+
+    /// Returns how long such a record has waited since the outage.
+    pub(crate) fn delay_us(&self, now_us: u64, since_us: u64) -> u64 {
+        now_us.saturating_sub(since_us.max(self.last_us))
+    }
 }
 
 impl NodeRole {

@@ -93,14 +93,11 @@ impl<A> Shard<A> {
             return;
         };
         let (now_us, outage) = (self.clocks.now_us, &mut self.candidacy.outage);
-        // A link that loses some probes must not protect a stuck primary for ever.
-        let had_outage = outage.has_ended && outage.last_us > first.since_us;
-        if !answers && !had_outage {
-            (outage.last_us, outage.has_ended) = (now_us, false);
+        match answers {
+            true => outage.end(),
+            false => outage.prolong(now_us, first.since_us),
         }
-        outage.has_ended |= answers;
-        let delay_us = now_us.saturating_sub(first.since_us.max(outage.last_us));
-        let is_stuck = answers && delay_us > UNFOLDED_MAX_US;
+        let is_stuck = answers && outage.delay_us(now_us, first.since_us) > UNFOLDED_MAX_US;
         let Some(primary) = self.node_role.primary().filter(|_| is_stuck) else {
             return;
         };
