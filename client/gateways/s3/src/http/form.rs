@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, VecDeque};
 /// A key can have this in the place of the name of the file.
 pub(crate) const FILE_NAME: &str = "${filename}";
 const TAGS: &str = "tagging";
+const STATUS: &str = "success_action_status";
 /// Each piece of a file costs time and memory for this length. The standard allows 70.
 const BOUNDARY_BYTES_MAX: usize = 256;
 
@@ -132,7 +133,7 @@ impl Head {
 
     /// Returns the status for a stored file, unless the form is redirected.
     pub(super) fn status(&self) -> StatusCode {
-        let asked = self.value("success_action_status");
+        let asked = self.value(STATUS);
         match asked.and_then(|it| it.parse().ok()) {
             Some(200) => StatusCode::OK,
             Some(201) => StatusCode::CREATED,
@@ -155,6 +156,10 @@ impl Head {
         for (name, value) in &self.fields {
             if value.contains(own) {
                 return Err(malformed("A field contains a boundary."));
+            }
+            // S3 ignores a status that is not a number, but `s3s` would refuse it.
+            if name == STATUS && value.parse::<i32>().is_err() {
+                continue;
             }
             text += &format!("{begin}\"{name}\"\r\n\r\n{value}\r\n");
         }

@@ -167,3 +167,21 @@ fn a_form_ignores_a_redirection_that_is_no_url() {
         }
     }
 }
+
+#[test]
+fn a_form_ignores_a_status_that_is_no_number() {
+    let (_system, s3) = Client::up();
+    let forms = ["", "created"].map(|it| form_with(&s3, "up/k", &[("success_action_status", it)]));
+    for form in forms {
+        let answer = post(&s3, &form);
+        assert_eq!(answer.status, 204, "{}", answer.text());
+    }
+    assert_eq!(s3.ok("GET /my-bucket/up/k", "").text(), "posted");
+
+    let field =
+        "--*****\r\nContent-Disposition: form-data; name=\"success_action_status\"\r\n\r\n\r\n";
+    let bound = r#"{"key":"up/other"},{"success_action_status":"201"}"#;
+    let against_policy =
+        field.to_owned() + &form(&s3, bound, "up/other", "posted") + "\r\n--*****--";
+    assert_eq!(post(&s3, &against_policy).error(), "403 AccessDenied");
+}
