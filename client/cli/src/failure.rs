@@ -32,7 +32,8 @@ pub enum Unusable {
     ProfileFile,
     /// The cluster of this profile, or the one that is used without a profile.
     Cluster(Option<String>),
-    Branch(String),
+    /// The branch that these prefixes of an address name.
+    Branch(Vec<String>),
 }
 
 pub type Outcome<T = ()> = Result<T, Failure>;

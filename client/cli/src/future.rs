@@ -15,7 +15,7 @@ const FIRST_WITHIN: Duration = Duration::from_millis(50);
 impl Cluster {
     /// Fails if this is a mirror, and its source did not have the moment when this call began.
     pub async fn refuse_future_of_source(&self, moment: Moment) -> Outcome {
-        if !matches!(moment, Moment::Lsn(_) | Moment::TimeUs(_)) || !self.is_mirror().await {
+        if !matches!(moment, Moment::Lsn(_) | Moment::TimeUs(_)) || !self.fs.was_mirror() {
             return Ok(());
         }
         let (fs, when) = (&self.fs, moment.when(&self.fs).await?);

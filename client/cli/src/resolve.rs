@@ -88,12 +88,9 @@ impl Call {
         }
     }
 
-    /// Does the same for one of many changes, without asking its cluster each time.
-    pub async fn warn_if_in_mirror(&self, place: &ResolvedAddress) {
-        let cluster = Box::pin(self.connections.cluster_of(place.profile.as_deref())).await;
-        if let Ok(cluster) = cluster
-            && cluster.is_mirror().await
-        {
+    /// Does the same for one of many changes, without asking its cluster.
+    pub fn warn_if_in_mirror(&self, place: &ResolvedAddress) {
+        if place.fs.was_mirror() {
             self.warn_of_mirror("the cluster");
         }
     }
@@ -180,14 +177,18 @@ async fn tree_of(fs: &Fs, typed: &Address, name: &str) -> Outcome<u64> {
         refusal.code(),
         Code::NotFound | Code::Mismatch | Code::Invalid
     );
-    if !is_missing || typed.prefixes.len() > 1 {
+    if !is_missing {
         return Err(refusal.into());
     }
-    let what = format!("no profile or branch `{name}`");
-    let why = "the name before the `:` of an address is one of these";
-    let advice = "dfsctl profile list and dfsctl branch list show them";
-    let failure = Failure::new(Exit::NotFound, what, why, advice);
-    Err(failure.due_to(Unusable::Branch(name.to_owned())))
+    let failure = if typed.prefixes.len() > 1 {
+        Failure::from(refusal)
+    } else {
+        let what = format!("no profile or branch `{name}`");
+        let why = "the name before the `:` of an address is one of these";
+        let advice = "dfsctl profile list and dfsctl branch list show them";
+        Failure::new(Exit::NotFound, what, why, advice)
+    };
+    Err(failure.due_to(Unusable::Branch(typed.prefixes.clone())))
 }
 
 fn parse(argument: &OsStr) -> Outcome<Address> {

@@ -12,7 +12,7 @@ pub(super) async fn carry_out<T: Default>(
     action: impl Future<Output = ShellResult<T>>,
 ) -> ShellResult<T> {
     if call.options.dry_run {
-        call.warn_if_in_mirror(place).await;
+        call.warn_if_in_mirror(place);
     }
     carry_out_locally(call, done, Box::pin(action)).await
 }

@@ -11,7 +11,6 @@ use dfs_rpc::roles::{Connector, Sequencer};
 use dfs_rpc::serve::SharedRoles;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::OnceCell;
 
 pub use dfs_wire::branches::MAIN_TREE_NAME;
 
@@ -25,19 +24,12 @@ pub struct Cluster {
     pub fs: Fs,
     pub connector: Arc<NodeConnector>,
     env: Env,
-    is_mirror: Arc<OnceCell<bool>>,
 }
 
 impl Cluster {
     pub async fn id(&self) -> Result<Bytes, Refusal> {
         let status = self.connector.sequencer().await?.status().await?;
         Ok(status.cluster_id)
-    }
-
-    /// Returns [`Fs::is_known_mirror`], and asks only once.
-    pub(crate) async fn is_mirror(&self) -> bool {
-        let ask = || Box::pin(self.fs.is_known_mirror());
-        *self.is_mirror.get_or_init(ask).await
     }
 
     /// Returns the log of the cluster, for commands that read records instead of files.
@@ -66,7 +58,6 @@ pub async fn connect(
         fs,
         connector,
         env: env.clone(),
-        is_mirror: Arc::default(),
     };
     if let Consistency::AtLeast(lsn) = consistency {
         Box::pin(cluster.refuse_future_of_source(Moment::Lsn(lsn))).await?;

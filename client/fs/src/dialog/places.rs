@@ -34,6 +34,7 @@ struct State {
     last_lsn: u64,
     /// The data format that the whole cluster understands.
     format: u32,
+    is_mirror: bool,
 }
 
 impl State {
@@ -159,7 +160,12 @@ impl Places {
         takes.then_some((address, last_lsn))
     }
 
+    pub(crate) fn is_mirror(&self) -> bool {
+        self.state.lock().is_mirror
+    }
+
     fn learn(&self, members: &v1::Members) {
+        self.state.lock().is_mirror = members.is_mirror;
         let mut listed: Vec<&v1::Member> = members
             .members
             .iter()

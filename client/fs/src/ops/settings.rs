@@ -57,10 +57,18 @@ impl Fs {
         Ok(members.is_some_and(|it| it.is_mirror))
     }
 
-    /// Like [`Fs::is_mirror`], but returns false if the sequencer does not answer in time.
+    /// Like [`Fs::is_mirror`], but returns [`Fs::was_mirror`] if the sequencer does not answer in time.
     pub async fn is_known_mirror(&self) -> bool {
         let asked = Box::pin(self.is_mirror());
-        matches!(self.env().timeout(MIRROR_WITHIN, asked).await, Ok(Ok(true)))
+        match self.env().timeout(MIRROR_WITHIN, asked).await {
+            Ok(Ok(is_mirror)) => is_mirror,
+            _ => self.was_mirror(),
+        }
+    }
+
+    /// Returns whether the cluster was a mirror when this client connected, or last looked for another materializer.
+    pub fn was_mirror(&self) -> bool {
+        self.shared.dialog.places.is_mirror()
     }
 
     /// Returns who has entered safe mode, and when. `None` if nobody has, or if the cluster runs an older build. See also

@@ -518,6 +518,7 @@ fn a_wrong_profile_is_one_error_for_all_paths() {
     for verb in ["ls", "cat", "stat", "du", "rm", "mkdir", "chmod 600"] {
         system.refused(3, format!("--profile no {verb} /a /b* /c").split(' '));
         system.refused(3, format!("{verb} no:/a no:/b").split(' '));
+        system.refused(3, format!("{verb} dev:no:/a dev:no:/b").split(' '));
     }
     let hdfs = system.run("--profile no hdfs dfs -ls /a /b".split(' '));
     assert_eq!((hdfs.code, hdfs.stderr.matches("ls: ").count()), (1, 1));
