@@ -19,6 +19,8 @@ pub(super) struct Loser {
     /// Its name at `lsn`.
     pub(super) place: StreamPlace,
     pub(super) lsn: u64,
+    /// Otherwise only its time, its permissions or its extended attributes have lost.
+    pub(super) has_lost_bytes: bool,
 }
 
 impl Stream {
@@ -50,6 +52,9 @@ impl Stream {
             let path = Box::pin(self.shown_path(loser.side, &loser.place, loser.lsn)).await;
             let (lsn, cluster) = (loser.lsn, loser.side.word());
             conflict += &format!("; the losing version is {path}@{lsn} in the {cluster}");
+            if !loser.has_lost_bytes {
+                conflict += ", but only attributes have lost";
+            }
         }
         let message = match change.hidden_key {
             Some(_) => "a stream cannot send an object",

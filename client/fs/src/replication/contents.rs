@@ -208,7 +208,12 @@ impl Decision<'_> {
             xattrs: asked.xattrs && !later.xattrs,
         };
         if parts != asked {
-            self.note_loser(own, change.to.as_ref(), change.lsn());
+            self.note_loser(
+                own,
+                change.to.as_ref(),
+                change.lsn(),
+                parts.bytes != asked.bytes,
+            );
         }
         if parts == Parts::default() {
             return Ok(None);
@@ -258,12 +263,19 @@ impl Decision<'_> {
     }
 
     /// Notes a conflict in which the version of an entry at `lsn` loses. Without a place, it has its present name.
-    fn note_loser(&mut self, node: &Node, place: Option<&StreamPlace>, lsn: u64) {
+    fn note_loser(
+        &mut self,
+        node: &Node,
+        place: Option<&StreamPlace>,
+        lsn: u64,
+        has_lost_bytes: bool,
+    ) {
         self.attempt.is_conflict = true;
         self.attempt.loser = place.or(node.row.places.first()).map(|place| Loser {
             side: node.side,
             place: place.clone(),
             lsn,
+            has_lost_bytes,
         });
     }
 
@@ -391,7 +403,7 @@ impl Decision<'_> {
             ..Parts::ALL
         };
         if parts.bytes {
-            self.note_loser(loser, None, self.end(loser.side).seen_lsn());
+            self.note_loser(loser, None, self.end(loser.side).seen_lsn(), true);
         }
         // FS-F17: the other cluster has replaced the loser, whose readers and other names must keep its bytes.
         if let [place] = &loser.row.places[..]

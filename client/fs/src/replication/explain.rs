@@ -76,9 +76,11 @@ pub(super) fn with_side(refusal: Refusal, side: Side) -> Refusal {
         "" => String::new(),
         _ if refusal.state_cause() == StateCause::QuotaExceeded => quota_advice(side),
         advice if refusal.state_cause() == StateCause::ObjectLocked => format!(
-            "In the {}: {advice}. Nobody can end a retention in compliance mode. If other buckets of the stream cannot wait, give \
-             each a stream of its own; dfsctl repl delete --dry-run in the source shows how to do that safely",
-            side.word()
+            "In the {}: {advice}. Nobody can end a retention in compliance mode. If a rename was refused, you can instead move \
+             the entry back in the {}. If other buckets of the stream cannot wait, give each a stream of its own; dfsctl repl \
+             delete --dry-run in the source shows how to do that safely",
+            side.word(),
+            side.other().word()
         ),
         advice => format!("In the {}: {advice}", side.word()),
     };

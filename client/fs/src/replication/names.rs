@@ -123,6 +123,11 @@ impl<'a> Decision<'a> {
         if let Some(write) = Box::pin(self.names(&own, &partner, change)).await? {
             return Ok(write);
         }
+        // The removal of this file will lose. Its last writes must not replace bytes that only the partner has.
+        if own.entry.is_none() && partner.waiting.latest_us.is_some() && partner.has_passed_bytes()
+        {
+            return Ok(pass());
+        }
         let write = Box::pin(self.contents(&own, &partner, change)).await?;
         Ok(self.with_object(write.unwrap_or_else(pass), &own, &partner, change))
     }

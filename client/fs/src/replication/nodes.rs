@@ -98,6 +98,11 @@ impl Node {
         self.waiting.sent_bytes_lsn > self.row.bytes_lsn
     }
 
+    /// Returns whether its last write was passed without effect, so that its partner lacks these bytes.
+    pub(super) fn has_passed_bytes(&self) -> bool {
+        self.row.bytes_lsn == 0
+    }
+
     /// Returns whether a change of one of its parts waits that was made after the stream was created.
     pub(super) fn is_newer_than_first_copy(&self) -> bool {
         self.waiting.latest_us > Some(FIRST_COPY_US)

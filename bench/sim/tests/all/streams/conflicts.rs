@@ -5,7 +5,7 @@ use dfs_sim::quiet_with;
 use std::time::Duration;
 
 /// The tree of both ends, an earlier change of one end, a later change of the other, and the result.
-const CONFLICTS: [[&str; 4]; 35] = [
+const CONFLICTS: [[&str; 4]; 38] = [
     ["", "put f 1", "put f 2", "f=2"],
     [
         "",
@@ -17,6 +17,20 @@ const CONFLICTS: [[&str; 4]; 35] = [
     ["put f 0", "put f 1", "append f 2", "f=02"],
     ["put f 0", "put f 1", "rm f", "f=1"],
     ["put f 0", "rm f", "put f 2", "f=2"],
+    // Bytes that their own cluster has removed replace no write that is still wanted.
+    ["put f 0", "put f 1", "put f 2, rm f", "f=1"],
+    [
+        "put f 0",
+        "put f 1",
+        "put f 2, rm f, mkdir f",
+        "f.conflict-=1 f/=",
+    ],
+    [
+        "put f 0, put g 3",
+        "put f 1",
+        "put f 2, mv g f",
+        "f=3 f.conflict-=1",
+    ],
     ["put f 0", "mv f g", "put f 2", "g=2"],
     ["put f 1, put g 2", "mv f h", "mv g h", "h=2 h.conflict-=1"],
     ["mkdir d, put d/a 0", "put d/b 1", "rm d", "d/= d/b=1"],
@@ -168,6 +182,14 @@ fn a_conflict_is_reported_with_the_address_of_the_losing_version() {
         assert_eq!(lost, ["outside"]);
         let said = &stream.last_conflicts()[0];
         assert!(said.contains("of /lost-source/moved/e/f at"), "{said}");
+        assert!(said.ends_with("in the source"), "{said}");
+
+        source.run_all("xattr moved/e/f 1").await;
+        processes.sleep(Duration::from_millis(5)).await;
+        target.run_all("xattr moved/e/f 2").await;
+        Box::pin(losing_versions(&mut stream, source)).await;
+        let said = &stream.last_conflicts()[0];
+        assert!(said.ends_with("but only attributes have lost"), "{said}");
     });
 }
 
