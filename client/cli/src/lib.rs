@@ -15,8 +15,8 @@
 //!   reads directories page by page
 //! - `future.rs`: refuses a moment that the source of a mirror has not reached
 //! - `waiting.rs`: says what a command is waiting for; `trace.rs`: hands its trace to the cluster
-//! - `owner.rs`: names of users and groups; `disks.rs`: space on the disks of log units; [`pins`]: shows and
-//!   deletes named pins; [`mounts`]: finds the mounts of this machine, and asks their keepers
+//! - `owner.rs`: names of users and groups; [`acl`]: ACLs as text; `disks.rs`: space on the disks of log units; [`pins`]:
+//!   shows and deletes named pins; [`mounts`]: finds the mounts of this machine, and asks their keepers
 //! - [`descriptors`]: keeps background processes from inheriting the descriptors of the caller
 //!
 //! # Invariants
@@ -28,6 +28,7 @@
 //! - C5 If the reader closes our output, the command ends without a message.
 //! - C6 Patterns are expanded only in arguments that name existing entries (`Call::meant`), at one LSN. If an entry
 //!   has exactly the typed name, the argument means that entry.
+pub mod acl;
 pub mod address;
 pub mod ask;
 pub mod calendar;

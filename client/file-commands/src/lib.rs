@@ -3,7 +3,6 @@
 //! # Map
 //! - `commands/VERB.rs`: one file for each command
 //! - `links.rs`, `attributes.rs`, `mode.rs`: follow symlinks and change attributes, for chmod, chown and touch
-//! - [`acl`]: parses and prints ACLs
 //! - `sides.rs`, `filter.rs`: the sides that diff and sync compare, and the entries that they leave out; `comparison.rs`:
 //!   the walk over both sides
 //! - `stored_as.rs`: the redundancy and compression of the files that a command writes; `compressed.rs`: how much smaller
@@ -18,7 +17,6 @@
 //! - [`safeguard`]: the snapshot that protects files where history is off
 //! - [`ended_streams`]: warns if a command takes the directory of a stream away
 //! - `target.rs`, `local.rs`, `transfer.rs`, `progress.rs`: parts that several commands share
-pub mod acl;
 pub mod attributes;
 mod commands;
 mod comparison;

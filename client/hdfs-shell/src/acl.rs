@@ -1,9 +1,9 @@
 //! `-getfacl`, `-setfacl`: access control lists.
 use super::words::Words;
 use super::{Complaint, Path, ShellResult, action, print, resolve};
+use dfs_cli::acl::{self, Perms, Spec, for_kind, with_x_decided};
 use dfs_cli::call::Call;
 use dfs_cli::owner::{IdOf, Names, Unknown, Wanted};
-use dfs_file_commands::acl::{self, Perms, Spec, for_kind, with_x_decided};
 use dfs_fs::v1::{self, AclTag};
 use dfs_fs::{Entry, Kind};
 

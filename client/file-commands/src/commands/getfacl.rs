@@ -1,7 +1,7 @@
 //! `dfsctl getfacl`: shows the permissions of an entry, like getfacl(1).
-use crate::acl;
 use crate::entry;
 use crate::links;
+use dfs_cli::acl;
 use dfs_cli::failure::Outcome;
 use dfs_cli::output::Gathering;
 use dfs_cli::owner::Names;

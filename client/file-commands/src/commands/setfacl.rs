@@ -1,6 +1,6 @@
 //! `dfsctl setfacl`: changes the ACL of an entry, and the default ACL for new entries in a directory.
-use crate::acl::{self, Perms, Spec, for_kind, with_x_decided};
 use crate::links;
+use dfs_cli::acl::{self, Perms, Spec, for_kind, with_x_decided};
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::figures;
 use dfs_cli::owner::{IdOf, Unknown, Wanted};

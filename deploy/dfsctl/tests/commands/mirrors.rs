@@ -1,6 +1,7 @@
 //! Mirrors one system in another one, with the commands of the help texts.
 mod archives;
 mod exchange;
+mod export;
 mod extents;
 mod last_changes;
 mod members;
@@ -18,7 +19,6 @@ use dfs_rpc::caller::Caller;
 use dfs_rpc::roles::Connector;
 use dfs_wire::v1::{self, history_change::Change};
 use serde_json::Value;
-use std::os::unix::fs::MetadataExt;
 
 fn ok(system: &System, line: &str) -> String {
     system.ok(line.split(' '))
@@ -236,6 +236,7 @@ fn roles_are_exchanged_and_a_former_source_is_rewound() {
     ok(&west, "put late trial:/own");
     ok(&west, "touch /sparse");
     ok(&west, "truncate -s 1GiB /sparse");
+    west.steps("ln -s late /link; xattr set /first user.note=kept; setfacl -m u:1234:r /first");
     let last = put(&east, "fourth");
     let create = format!("repl create mirror west --peer {at_east}");
     assert!(west.refused(11, create.split(' ')).contains("it has files"));
@@ -243,23 +244,7 @@ fn roles_are_exchanged_and_a_former_source_is_rewound() {
         &west,
         &format!("repl rewind west --peer {at_east} --export ./diverged -y"),
     );
-    let exported = |name: &str| std::fs::read_to_string(west.path("diverged").join(name));
-    assert!(exported("files/late").expect("exported") == "late".repeat(50_000));
-    assert!(
-        exported("changes.jsonl")
-            .expect("exported")
-            .contains("/late")
-    );
-    assert!(exported("files/third").is_err());
-    let sparse = std::fs::metadata(west.path("diverged/files/sparse")).expect("exported");
-    assert!(
-        sparse.len() == 1 << 30 && sparse.blocks() < 100,
-        "{sparse:?}"
-    );
-    for (name, is_exported) in [("own", true), ("gone", true), ("late", false)] {
-        let found = exported(&format!("branches/trial/{name}"));
-        assert_eq!(found.is_ok(), is_exported, "{name}");
-    }
+    export::assert_complete(&west);
 
     follows(&west, last);
     assert_eq!(ok(&west, "ls /"), ok(&east, "ls /"));

@@ -1,5 +1,5 @@
 //! Parses and prints ACLs: `u:alice:rwx,d:g:dev:rx`, and the lines of getfacl(1).
-use dfs_cli::owner::{IdOf, Name, Names};
+use crate::owner::{IdOf, Name, Names};
 use dfs_fs::Entry;
 use dfs_fs::v1::{self, AclTag};
 
@@ -162,7 +162,7 @@ pub fn shown(entry: &Entry, path: &str, names: &Names) -> Vec<String> {
 }
 
 /// Returns numbers and letters, for programs.
-pub(crate) fn to_json(entry: &Entry, names: &Names) -> serde_json::Value {
+pub fn to_json(entry: &Entry, names: &Names) -> serde_json::Value {
     let one = |entry: &v1::AclEntry| {
         let (kind, name) = whom(entry, names);
         let named = [AclTag::User, AclTag::Group].contains(&entry.tag());
