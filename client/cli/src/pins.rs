@@ -71,7 +71,9 @@ pub fn path(pin: &v1::NamedPin) -> String {
 pub fn loss(pin: &v1::NamedPin) -> Option<String> {
     let (lost, loss) = (pin.lost_range()?, pin.loss?);
     if loss.budget_bytes == 0 {
-        return Some(format!("{lost}, because the cluster was restored"));
+        return Some(format!(
+            "{lost}, because the cluster was restored or promoted"
+        ));
     }
     let (used, budget) = (
         figures::bytes(loss.used_bytes),

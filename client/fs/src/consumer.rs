@@ -399,7 +399,7 @@ async fn active_pin(fs: &Fs, id: &PinId) -> Result<v1::NamedPin, Refusal> {
         return Ok(pin);
     }
     let cause = match pin.loss.map_or(0, |loss| loss.budget_bytes) {
-        0 => "the cluster was restored",
+        0 => "the cluster was restored or promoted",
         _ => "it exceeded its budget",
     };
     let (state, lost) = (pin.state_word(), pin.lost_range().unwrap_or_default());

@@ -317,11 +317,12 @@ pub(super) async fn delete(call: &Call, name: &str, profile: Option<&str>) -> Ou
     if own.is_none() {
         call.messages
             .note(&format!("the other end may be left. {advice}"));
-    } else if original.is_none() {
+    } else if let Some(copied) = own.as_ref().filter(|_| original.is_none()) {
         call.messages.note(&format!(
             "the other end stays, because this cluster is a copy, and the original may still use it\n  \
              do: if the original is gone, run this in the other cluster: dfsctl pin delete {id}"
         ));
+        again::note_in_copy(call, &pin, copied);
     }
     deleted.map_err(|failure| Failure {
         what: format!("cannot delete the other end of {id}"),

@@ -200,3 +200,28 @@ fn the_dry_run_of_a_stream_warns_if_its_peer_is_a_mirror() {
         "{warned:?}"
     );
 }
+
+#[test]
+fn a_promoted_mirror_prints_the_steps_for_the_stream_of_its_source() {
+    let ((source, mirror), target) = (pair(), System::up());
+    for system in [&source, &mirror] {
+        system.steps(&format!("profile add other {}", address(&target)));
+    }
+    target.steps("mkdir /d");
+    let created = source.steps("mkdir /d; repl create stream s /d other:/d --paused --two-way");
+    follows(&mirror, lsn(&created));
+    mirror.steps("repl promote west --force; touch /d/new");
+    let said = mirror.run("repl delete s -y".split(' ')).stderr;
+    let create = "dfsctl --profile dev repl create stream s /d other:/d --two-way --paused";
+    for step in [
+        "dfsctl pin delete stream/s",
+        "dfsctl diff dev:/d other:/d",
+        create,
+    ] {
+        assert!(said.contains(step), "{said}");
+    }
+    target.steps("pin delete stream/s");
+    mirror.ok(create.split(' ').skip(1));
+    mirror.steps("repl run s --until-idle");
+    assert_eq!(target.ok(["ls", "/d"]), "new\n");
+}

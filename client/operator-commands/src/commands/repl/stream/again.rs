@@ -37,12 +37,23 @@ impl<'a> Again<'a> {
             stale.ok()
         });
         let stale = call.env.timeout(ASK_WITHIN, asking).await.ok().flatten();
+        Again {
+            is_stale: stale.map(|side| side == Some(StreamSide::Source)),
+            ..Again::unchecked(call, pin, settings)
+        }
+    }
+
+    fn unchecked(
+        call: &Call,
+        pin: &'a v1::NamedPin,
+        settings: &'a v1::StreamSettings,
+    ) -> Again<'a> {
         let profile = call.connections.own_profile().ok().and_then(|it| it.0);
         Again {
             pin,
             settings,
             profile: profile.unwrap_or_else(|| "PROFILE_OF_THE_SOURCE".to_owned()),
-            is_stale: stale.map(|side| side == Some(StreamSide::Source)),
+            is_stale: None,
         }
     }
 
@@ -128,6 +139,14 @@ impl<'a> Again<'a> {
             flags += " --paused";
         }
         flags
+    }
+}
+
+/// For a restored cluster or a promoted mirror. It may be older or newer than the other end.
+pub(super) fn note_in_copy(call: &Call, pin: &v1::NamedPin, settings: &v1::StreamSettings) {
+    match settings.is_target {
+        true => note_in_target(call),
+        false => Again::unchecked(call, pin, settings).note(call),
     }
 }
 
