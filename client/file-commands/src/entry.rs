@@ -107,7 +107,8 @@ fn cells(entry: &Entry, shown: &[u8], detail: Detail) -> Vec<String> {
         cells.push(entry.lsn.to_string());
         cells.push(entry.inode.to_string());
         cells.push(entry.extents.to_string());
-        cells.push(checksum(entry).unwrap_or_default());
+        let unknown = if entry.kind == Kind::File { "-" } else { "" };
+        cells.push(checksum(entry).unwrap_or_else(|| unknown.to_owned()));
     }
     cells.push(name);
     cells
@@ -131,8 +132,9 @@ pub(crate) fn size(entry: &Entry) -> u64 {
     }
 }
 
+/// Returns `None` if the entry is no file, or if its checksum is not stored.
 pub(crate) fn checksum(entry: &Entry) -> Option<String> {
-    (entry.kind == Kind::File).then(|| format!("{:08x}", entry.crc32c))
+    (entry.kind == Kind::File && entry.has_checksum()).then(|| format!("{:08x}", entry.crc32c))
 }
 
 fn letter(entry: &Entry) -> char {

@@ -98,7 +98,10 @@ fn item(path: &[u8], entry: &Entry) -> Item {
         }
         Kind::File => {
             fields["size"] = entry.size.into();
-            fields["crc32c"] = format!("{:08x}", entry.crc32c).into();
+            fields["crc32c"] = entry
+                .has_checksum()
+                .then(|| format!("{:08x}", entry.crc32c))
+                .into();
             '-'
         }
     };

@@ -97,6 +97,15 @@ fn three_of_nine_units_may_be_lost() {
 }
 
 #[test]
+fn a_file_that_was_cut_within_an_extent_shows_no_checksum() {
+    let system = System::up();
+    system.write("file", noise(300_000));
+    system.steps("put file /cut; truncate -s 290049 /cut");
+    assert!(system.json("stat /cut")["crc32c"].is_null());
+    assert!(system.ok(["ls", "-o", "wide", "/"]).contains(" - "));
+}
+
+#[test]
 fn appended_bytes_are_stored_like_the_rest() {
     let system = System::new();
     system.ok(["dev", "up", "--port", "0", "--units", "3"]);
