@@ -102,6 +102,16 @@ impl Call {
         self.tell_failure(failure);
     }
 
+    /// Does the same for one of several arguments, with the problem of the cluster that has caused it. Returns an error if
+    /// the reader of the output has gone.
+    pub async fn argument_failed(&self, failure: Failure) -> Outcome {
+        if failure.silent {
+            return Err(failure);
+        }
+        self.failed(&Box::pin(self.connections.explained(failure)).await);
+        Ok(())
+    }
+
     /// Prints a failure without counting it.
     pub fn tell_failure(&self, failure: &Failure) {
         self.messages
@@ -140,11 +150,8 @@ impl Call {
         }
         let gathering = several.then(|| self.output.gather());
         for item in all {
-            match one(item).await {
-                Err(failure) if !failure.silent => {
-                    self.failed(&Box::pin(self.connections.explained(failure)).await);
-                }
-                outcome => outcome?,
+            if let Err(failure) = one(item).await {
+                self.argument_failed(failure).await?;
             }
         }
         gathering.map_or(Ok(()), Gathering::end)

@@ -5,6 +5,7 @@ use crate::board::Board;
 use crate::raft::Group;
 use dfs_wire::{Code, Refusal, v1};
 use openraft::ReadPolicy;
+use openraft::errors::LinearizableReadError;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 
@@ -63,7 +64,13 @@ pub(super) async fn answer(group: Group, board: Arc<Board>, mut callers: mpsc::R
         }
         let asserted = group.ensure_linearizable(ReadPolicy::ReadIndex).await;
         let answer = asserted.map_err(|e| {
-            let why = format!("the leadership could not be confirmed: {e}");
+            let why = match e.api_error() {
+                Some(LinearizableReadError::ForwardToLeader(_)) => "this sequencer does not lead",
+                Some(LinearizableReadError::QuorumNotEnough(_)) => {
+                    "too few sequencers have confirmed that this one leads"
+                }
+                None => "this sequencer has stopped",
+            };
             Refusal::new(Code::Unavailable, "end of the log", why)
         });
         let answer = answer.and_then(|_| board.sound()).map(|()| end_now(&board));

@@ -44,7 +44,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
                 lsn = at;
                 list.push(at, item)?;
             }
-            Err(failure) => call.failed(&failure),
+            Err(failure) => call.argument_failed(failure).await?,
         }
     }
     list.end(lsn, false)

@@ -76,7 +76,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
                     list.push(lsn, item(&place, path, sum, &args))?;
                 }
             }
-            Err(failure) => call.failed(&failure),
+            Err(failure) => call.argument_failed(failure).await?,
         }
     }
     list.end(last_lsn, false)

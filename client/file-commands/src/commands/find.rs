@@ -203,9 +203,8 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         lsn: 0,
     };
     for path in &call.meant(&args.paths).await? {
-        match finder.path(call, path).await {
-            Err(failure) if !failure.silent => call.failed(&failure),
-            outcome => outcome?,
+        if let Err(failure) = finder.path(call, path).await {
+            call.argument_failed(failure).await?;
         }
     }
     finder.list.end(finder.lsn, false)

@@ -140,7 +140,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         match lister.look(path, at_once).await {
             Ok(found) if args.order.is_by_name() => lister.tell(found).await?,
             Ok(found) => held.push(found),
-            Err(failure) => lister.failed(failure).await?,
+            Err(failure) => call.argument_failed(failure).await?,
         }
     }
     args.order.sort(&mut held, |found| &found.seen.value);
@@ -155,16 +155,6 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
 }
 
 impl Lister<'_> {
-    /// Reports the failure of one argument and continues with the others. Ends if the output was closed.
-    async fn failed(&self, failure: Failure) -> Outcome {
-        if failure.silent {
-            return Err(failure);
-        }
-        let failure = Box::pin(self.call.connections.explained(failure)).await;
-        self.call.failed(&failure);
-        Ok(())
-    }
-
     /// Finds the entry at a path. A directory takes a single request. For all others, reads the entry first: it may
     /// be a file or a symlink, or there is an error to report.
     async fn look(&self, path: &OsString, at_once: bool) -> Outcome<Found> {
@@ -212,7 +202,7 @@ impl Lister<'_> {
 
     async fn tell(&mut self, found: Found) -> Outcome {
         match self.found(found).await {
-            Err(failure) => self.failed(failure).await,
+            Err(failure) => self.call.argument_failed(failure).await,
             Ok(()) => Ok(()),
         }
     }
@@ -248,7 +238,7 @@ impl Lister<'_> {
                 Ok(below) => directories.extend(below.into_iter().rev()),
                 // This directory is private or too large to be sorted, but the others may not be.
                 Err(failure) if matches!(failure.exit, Exit::Denied | Exit::Usage) => {
-                    self.failed(failure).await?;
+                    self.call.argument_failed(failure).await?;
                 }
                 Err(failure) => return Err(failure),
             }

@@ -57,7 +57,7 @@ impl Session {
         let noted = self.journal.as_ref().map(|it| (it, step_of(&op)));
         match noted.as_ref().map(|(journal, step)| journal.recall(step)) {
             Some(Fate::Made(committed)) => return Ok(committed),
-            Some(Fate::Unknown) => return Err(unknown(what, &silent("the primary"))),
+            Some(Fate::Unknown) => return Err(unknown(what, &op, &silent("the primary"))),
             Some(Fate::NotMade) | None => {}
         }
         // A journal needs the id of the session before the change is sent.
@@ -92,7 +92,7 @@ impl Session {
             match outcome {
                 Outcome::Committed(committed) => return Ok(committed),
                 Outcome::Refused(refusal) => return Err(refusal),
-                Outcome::Unknown(why) => return Err(unknown(what, &why)),
+                Outcome::Unknown(why) => return Err(unknown(what, &mutation.op, &why)),
                 // No attempt was accepted, so the mutation is sent again under a new session.
                 Outcome::SessionGone(generation, refusal) => {
                     grant = Box::pin(self.newer_than(generation, deadline)).await?;
@@ -507,8 +507,27 @@ fn ended(what: &(dyn std::fmt::Display + Sync), session: u64) -> Refusal {
     Refusal::new(Code::SessionGone, what.to_string(), why).advice(advice)
 }
 
-fn unknown(what: &(dyn std::fmt::Display + Sync), why: &Refusal) -> Refusal {
+fn unknown(what: &(dyn std::fmt::Display + Sync), op: &Op, why: &Refusal) -> Refusal {
     let why = format!("there was no answer in time ({why}); the change may still happen");
-    let advice = "Check with dfsctl stat whether it was done before you repeat it; dfsctl put and dfsctl sync can simply be run again";
+    let advice = match command_that_shows(op) {
+        Some(command) => format!("Check with dfsctl {command} whether it was done before you repeat it"),
+        None => "Check with dfsctl stat whether it was done before you repeat it; dfsctl put and dfsctl sync can simply be run again".into(),
+    };
     Refusal::new(Code::TimedOut, what.to_string(), why).advice(advice)
+}
+
+/// Returns `None` for a change of files.
+fn command_that_shows(op: &Op) -> Option<&'static str> {
+    use v1::mutate::Op as Change;
+    let Op::Mutate(mutate) = op else {
+        return None;
+    };
+    match mutate.op.as_ref()? {
+        Change::ChangePin(_) => Some("pin list"),
+        Change::SetSettings(_) => Some("config history"),
+        Change::ChangeAccess(_) => Some("audit"),
+        Change::ChangeShards(_) => Some("shard list"),
+        Change::Convert(_) | Change::ConvertCold(_) | Change::CancelJob(_) => Some("job list"),
+        _ => None,
+    }
 }

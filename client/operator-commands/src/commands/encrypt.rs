@@ -130,10 +130,18 @@ async fn ask_one(
             Ask::Rotate => process.rotate().await,
         }
     };
+    let silent = |code| {
+        Err(Refusal::new(
+            code,
+            address.clone(),
+            "it did not answer in time",
+        ))
+    };
     let state = env.timeout(within, asked).await;
-    let state = state.unwrap_or_else(|_| {
-        let why = "it did not answer in time";
-        Err(Refusal::new(Code::TimedOut, address.clone(), why))
-    });
+    let state = match (state.unwrap_or_else(|_| silent(Code::TimedOut)), ask) {
+        // A question has no outcome that could be unknown.
+        (Err(refusal), Ask::State) if refusal.code() == Code::TimedOut => silent(Code::Unavailable),
+        (state, _) => state,
+    };
     Process { address, state }
 }

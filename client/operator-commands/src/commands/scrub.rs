@@ -157,7 +157,7 @@ async fn begin(call: &Call, group: &Group<'_>, unit: &v1::UnitRef) -> Outcome<Re
         }
     };
     let started = patiently(&call.env, "the unit", asked).await;
-    let started = started.map_err(|refusal| not_begun(unit_id, refusal))?;
+    let started = started.map_err(|refusal| not_begun(unit, refusal))?;
     let mut reading = Reading {
         unit: unit.clone(),
         pass: started.pass,
@@ -165,13 +165,16 @@ async fn begin(call: &Call, group: &Group<'_>, unit: &v1::UnitRef) -> Outcome<Re
         is_paused: false,
         repaired_at: call.env.now(),
     };
-    reading.ask(call, group).await?;
+    let asked = reading.ask(call, group).await;
+    asked.map_err(|refusal| not_begun(unit, refusal))?;
     Ok(reading)
 }
 
-fn not_begun(unit_id: u64, refusal: Refusal) -> Failure {
+fn not_begun(unit: &v1::UnitRef, refusal: Refusal) -> Failure {
+    let unit_id = unit.unit_id;
     if refusal.code() != Code::Mismatch {
-        return refusal.into();
+        let what = format!("cannot scrub unit/{unit_id} at {}", unit.address);
+        return refusal.naming(what).into();
     }
     let what = format!("unit/{unit_id} cannot scrub its files");
     let advice = "Upgrade its process first: deploy/UPGRADE.md";

@@ -139,7 +139,7 @@ pub(super) fn applied_lsn(
 /// If no sequencer answers, or the user lacks the role `observe`.
 pub(crate) async fn gather(env: &Env, connector: &Arc<NodeConnector>) -> Result<Seen, Refusal> {
     let (sequencer, status) = leader(env, connector).await?;
-    let group = group(env, &sequencer);
+    let sequencers = sequencers(env, connector, &sequencer, status.is_of_leader());
     let members = status.members.clone().unwrap_or_default();
     let processes = tellers::ask_each(env, connector, &members, &status.voter_addresses);
     let losses = losses::ask(env, &sequencer, &members.units);
@@ -160,8 +160,8 @@ pub(crate) async fn gather(env: &Env, connector: &Arc<NodeConnector>) -> Result<
         };
         (member, reply)
     });
-    let (group, units, materializers, losses, processes) = futures::join!(
-        group,
+    let (sequencers, units, materializers, losses, processes) = futures::join!(
+        sequencers,
         join_all(units),
         join_all(materializers),
         losses,
@@ -174,24 +174,40 @@ pub(crate) async fn gather(env: &Env, connector: &Arc<NodeConnector>) -> Result<
         units,
         materializers,
     };
-    let group = group.unwrap_or_default();
-    let mut seen = Seen {
+    Ok(Seen {
         status,
-        group,
-        silent: Vec::new(),
-        unheard: Vec::new(),
+        group: sequencers.group,
+        silent: sequencers.silent,
+        unheard: sequencers.unheard,
         losses,
         processes,
-    };
-    match seen.is_led() {
-        true => seen.unheard = unheard(env, connector, &seen.group.group).await,
-        false => {
-            let all = &seen.group.group;
-            let asked = futures::join!(silent(env, connector, all), unheard(env, connector, all));
-            (seen.silent, seen.unheard) = asked;
-        }
+    })
+}
+
+/// The fields of [`Seen`] about the group of sequencers.
+struct Sequencers {
+    group: v1::GroupStatus,
+    silent: Vec<u64>,
+    unheard: Vec<Unheard>,
+}
+
+async fn sequencers(
+    env: &Env,
+    connector: &Arc<NodeConnector>,
+    sequencer: &Arc<dyn Sequencer>,
+    is_leader: bool,
+) -> Sequencers {
+    let group = group(env, sequencer).await.unwrap_or_default();
+    let doubted = if is_leader { &[] } else { &group.group[..] };
+    let (silent, unheard) = futures::join!(
+        silent(env, connector, doubted),
+        unheard(env, connector, &group.group)
+    );
+    Sequencers {
+        group,
+        silent,
+        unheard,
     }
-    Ok(seen)
 }
 
 /// Like `gather`, for the check before a destructive step. Retries until a leader answers that knows which members are away.
@@ -359,7 +375,7 @@ pub(crate) async fn patiently<T>(
     asked: impl Future<Output = Result<T, Refusal>>,
 ) -> Result<T, Refusal> {
     let silent = || {
-        let why = format!("it has not answered for {} s", PATIENCE.as_secs());
+        let why = format!("it did not answer within {} s", PATIENCE.as_secs());
         Refusal::new(Code::Unavailable, who, why)
     };
     let answered = env.timeout(PATIENCE, asked).await;

@@ -123,7 +123,7 @@ pub(crate) fn except_lost_keys(seen: &Seen) -> Vec<Problem> {
 fn unit_again(seen: &Seen, unit: &v1::UnitRef) -> String {
     let (address, id) = (&unit.address, unit.unit_id);
     let start = format!(
-        "start its process at {address} again; if it does not start, see its log; if its disk is full, free some space there"
+        "start its process at {address} again; if it hangs, end it first; if it does not start, see its log; if its disk is full, free some space there"
     );
     match holds_alone(seen, unit) {
         true => format!(
@@ -160,7 +160,7 @@ fn units(seen: &Seen) -> Vec<Problem> {
         match answer {
             Ok(answer) => found.extend(unit_answer(seen, unit, answer)),
             Err(refusal) if unit.live => {
-                let what = format!("unit {id} does not report its state: {refusal}");
+                let what = format!("unit {id} does not report its state: {}", refusal.get().why);
                 found.push(Problem::of(what).act(unit_again(seen, unit)));
             }
             Err(_) => {}
@@ -511,7 +511,12 @@ fn revival(materializers: &Materializers) -> String {
             None => stopped.push(member.address.as_str()),
         }
     }
-    let start = || format!("start one of them again: {}", stopped.join(", "));
+    let start = || {
+        format!(
+            "start one of them again: {}; if it hangs, end it first",
+            stopped.join(", ")
+        )
+    };
     failing.filter(|_| stopped.is_empty()).unwrap_or_else(start)
 }
 
@@ -583,10 +588,16 @@ fn unwell(
             return Some(Problem::of(what).stops(is_silent(&seen.status.materializers)));
         }
         Err(refusal) => {
-            let start = format!("start its process at {} again", member.address);
+            let start = format!(
+                "start its process at {} again; if it hangs, end it first",
+                member.address
+            );
             let without_risk = format!("{start}; if it never comes back");
             let act = removal::advice(seen, id, &start, &without_risk);
-            (format!("materializer of node {id}: {refusal}"), act)
+            (
+                format!("materializer of node {id}: {}", refusal.get().why),
+                act,
+            )
         }
         Ok(reply) if reply.awaits_log => (
             format!("materializer of node {id} waits for the {}", reply.halted),

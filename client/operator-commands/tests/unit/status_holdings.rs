@@ -215,3 +215,24 @@ fn a_repair_that_waits_for_a_removed_unit_needs_a_person() {
         "{problem:?}"
     );
 }
+
+#[test]
+fn an_unreadable_encoded_group_names_only_the_units_that_are_away() {
+    let mut seen = seen();
+    for unit_id in [8, 9] {
+        let mut away = seen.status.units[0].clone();
+        (away.0.unit_id, away.0.live) = (unit_id, false);
+        seen.status.units.push(away);
+    }
+    let answer = seen.status.materializers[0].1.as_mut().unwrap();
+    answer.groups.push(v1::Group {
+        group: 4,
+        unit_ids: vec![7, 8, 9],
+        redundancy: v1::Redundancy::by_name("rs-2-1").ok(),
+        ..Default::default()
+    });
+    let first = problems(&seen).remove(0);
+    let what = "group 4 cannot be read: too few shards are left while units [8, 9] are away";
+    assert_eq!(first.what, what);
+    assert!(first.act.starts_with("start the units [8, 9] again"));
+}

@@ -346,6 +346,16 @@ async fn why_names_who_stands_still_when_a_path_cannot_be_looked_at() {
         "{why}"
     );
     assert!(why.contains(&second), "{why}");
+    assert!(why.contains("if it hangs, end it first"), "{why}");
+
+    // Commands that continue with further paths name the cause too.
+    let stderr_of = |verb| system.run([verb, "/d", "--timeout", "2s"]).stderr;
+    std::thread::scope(|scope| {
+        for run in ["du", "find", "checksum"].map(|it| scope.spawn(move || stderr_of(it))) {
+            let said = run.join().expect("it ends");
+            assert!(said.contains("why: no materializer answers"), "{said}");
+        }
+    });
 }
 
 #[test]

@@ -29,6 +29,8 @@ struct Held {
 /// Reading an entry takes milliseconds. If it takes longer than this, it hangs, and the answer names what it waits
 /// for.
 const SEEN_WITHIN: Duration = Duration::from_secs(2);
+/// The map of shards may hang for the same reason. The answer then names no shard.
+const SHARD_WITHIN: Duration = Duration::from_secs(1);
 
 pub(super) async fn why(call: &Call, typed: &OsStr) -> Outcome {
     let cluster = call.cluster_with(typed).await?;
@@ -71,9 +73,15 @@ async fn hangs(call: &Call, typed: &OsStr, cluster: &Cluster, found: &status::Se
         .unwrap_or_else(|| "the reason is not known".into());
     let path = quote::shown(typed.as_encoded_bytes());
     let verdict = format!("{path} cannot be read now: {waits}");
-    // The map of shards could not be read either.
-    let (owner, owned) = owner(status, CONTROL_SHARD);
-    let mut lines = vec![verdict.clone(), format!("  {owner}")];
+    let shard = async { shard_of(&call.place_unresolved(typed).await?, status).await };
+    let shard = call.env.timeout(SHARD_WITHIN, Box::pin(shard)).await;
+    let shard = shard.ok().and_then(Result::ok);
+    let (owner, mut owned) = owner(status, shard.unwrap_or(CONTROL_SHARD));
+    let mut lines = vec![verdict.clone()];
+    match shard {
+        Some(_) => lines.push(format!("  {owner}")),
+        None => owned = json!({ "shard": null, "why": owned["why"] }),
+    }
     lines.extend(owned["why"].as_str().map(|why| format!("  {why}")));
     lines.dedup();
     let advice = advice.filter(|it| !it.is_empty());

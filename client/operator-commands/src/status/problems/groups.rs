@@ -22,7 +22,11 @@ enum Lack {
     SnapshotLost(Vec<u64>),
     /// The same, for a group that had only earlier versions of files. The last of them was current at this LSN.
     PastLost(Vec<u64>, u64),
-    Unreadable(Vec<u64>),
+    /// Too few units are live. With erasure coding, some may be.
+    Unreadable {
+        away: Vec<u64>,
+        has_live: bool,
+    },
     /// Only these units have it, and no repair is running.
     Copies {
         units: Vec<u64>,
@@ -208,7 +212,10 @@ fn lack(seen: &Seen, group: &v1::Group, is_short: bool) -> Option<Lack> {
     let spare = there.saturating_sub(needed);
     match () {
         () if left.len() < needed => Some(Lack::Lost(units)),
-        () if there < needed => Some(Lack::Unreadable(left)),
+        () if there < needed => Some(Lack::Unreadable {
+            away: left.into_iter().filter(|id| !is_live(&id)).collect(),
+            has_live: there > 0,
+        }),
         () if is_short => {
             let is_long_away = |id: &u64| {
                 let mut known = seen.status.units.iter().map(|(unit, _)| unit);
@@ -230,7 +237,7 @@ fn lack(seen: &Seen, group: &v1::Group, is_short: bool) -> Option<Lack> {
 pub(super) fn is_unreadable(seen: &Seen, group: &v1::Group) -> bool {
     matches!(
         lack(seen, group, false),
-        Some(Lack::Lost(_) | Lack::Unreadable(_))
+        Some(Lack::Lost(_) | Lack::Unreadable { .. })
     )
 }
 
@@ -245,6 +252,22 @@ fn back_or_again(seen: &Seen, units: &[u64]) -> String {
          unit/{first}; if not, copy the files from their originals again with dfsctl put or dfsctl sync, which \
          skip complete files; this command lists the lost ones: dfsctl fsck --unreadable"
     )
+}
+
+fn unreadable(seen: &Seen, named: &str, away: &[u64], has_live: bool) -> Problem {
+    let what = match has_live {
+        true => {
+            format!("{named} cannot be read: too few shards are left while units {away:?} are away")
+        }
+        false => format!("{named} cannot be read: all of its units {away:?} are away"),
+    };
+    let start = || {
+        format!(
+            "start the units {away:?} again; if their disks are lost, this lists the files: dfsctl fsck --unreadable"
+        )
+    };
+    let act = disks::advice(seen, away.iter().copied()).unwrap_or_else(start);
+    Problem::of(what).act(act).stops(true)
 }
 
 fn problem(seen: &Seen, lack: &Lack, ids: &BTreeSet<u64>) -> Problem {
@@ -269,16 +292,7 @@ fn problem(seen: &Seen, lack: &Lack, ids: &BTreeSet<u64>) -> Problem {
             // Otherwise nothing helps, and the past is forgotten with the retention.
             Problem::of(what).act(restore_returned(seen, units).unwrap_or_default())
         }
-        Lack::Unreadable(units) => {
-            let what = format!("{named} cannot be read: all of its units {units:?} are away");
-            let start = || {
-                format!(
-                    "start the units {units:?} again; if their disks are lost, this lists the files: dfsctl fsck --unreadable"
-                )
-            };
-            let act = disks::advice(seen, units.iter().copied()).unwrap_or_else(start);
-            Problem::of(what).act(act).stops(true)
-        }
+        Lack::Unreadable { away, has_live } => unreadable(seen, &named, away, *has_live),
         Lack::Copies { units, spare } => {
             let what = format!(
                 "{named} {is} under-replicated: only units {units:?} have {it}; {}",

@@ -161,7 +161,7 @@ fn too_few(seen: &Seen) -> Option<Problem> {
 
 fn away(id: u64, address: &str) -> Problem {
     let act = format!(
-        "start its process at {address} again, with its directory; only if its disk is lost: \
+        "start its process at {address} again, with its directory; if it hangs, end it first; only if its disk is lost: \
          dfsctl node remove sequencer/{id}"
     );
     Problem::of(format!("sequencer {id} is away")).act(act)
