@@ -67,6 +67,11 @@ impl Scheme {
         self.parity
     }
 
+    /// The number of shards from which on an extent counts as stored. With one less, the next loss would destroy it.
+    pub(crate) fn durable(self) -> usize {
+        self.data as usize + 1
+    }
+
     /// The number of shards of both kinds. Data shards have the lowest indexes.
     pub fn shards(self) -> u32 {
         self.data + self.parity

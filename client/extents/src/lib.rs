@@ -5,7 +5,8 @@
 //! - [`Extents`] (`extents.rs`): the state that a client process shares: budgets, placement, health of units.
 //! - [`Writer`] (`writer.rs`): cuts a stream of bytes into extents, and stores several of them at the same time.
 //! - `store.rs`: stores one extent on the units of an open group, or in another group when that fails;
-//!   `store_shards.rs`: stores one shard on each unit; `store_on.rs`: sends the bytes to one unit.
+//!   `store_shards.rs`: stores one shard on each unit; `store_on.rs`: sends the bytes to one unit; `gone.rs`: leaves
+//!   a group whose units are gone.
 //! - `reader.rs`: reads a range of a file as a stream, and loads some extents ahead; `load_any.rs`: loads one piece from
 //!   any member that can serve it; `load.rs`: loads it from one member and verifies it; `copies.rs`, `shards.rs`: read one
 //!   piece from whole copies or from shards, and ask further units if an answer is late; `failures.rs`: explains why no
@@ -29,6 +30,7 @@
 //!   checksum. A member that fails or is slow costs latency, but never causes a hole. For an encoded extent, one
 //!   shard more than a read needs is enough (`store_shards.rs`).
 //! - W2 One limit applies to all bytes in flight to units, not to each file: [`ExtentsConfig::write_bytes`].
+//! - W3 A new extent waits about a second for a live unit whose machine begins to hang, and not for its whole time-out.
 //! - R1 This crate returns a byte only after it has checked the checksum of the byte's block. It trusts the block
 //!   checksums only if all of them, combined, give the checksum in the file's record. If an erasure-coded extent is
 //!   read as a whole, its checksum is compared again after its cells were put together.
@@ -51,6 +53,7 @@ mod copies;
 mod extents;
 mod failures;
 mod fragments;
+mod gone;
 mod halves;
 mod health;
 mod hole;

@@ -116,6 +116,13 @@ impl Pace {
         self.line(unit_id).state.lock().fits(bytes.into())
     }
 
+    /// Returns whether transfers of a unit are running, and none has shown progress for this time.
+    pub(crate) fn is_stalled(&self, unit_id: u64, time: Duration) -> bool {
+        let line = self.line(unit_id);
+        let state = line.state.lock();
+        state.in_flight > 0 && state.moved.is_none_or(|it| self.env.now() >= it + time)
+    }
+
     /// Returns whether to try again after `round` retries. Two may come after the deadline, which the wait for a narrow link
     /// may have used up.
     pub(crate) fn grants_retry(&self, round: u32, deadline: Instant) -> bool {

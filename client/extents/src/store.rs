@@ -7,9 +7,11 @@ use std::sync::Arc;
 use dfs_rpc::access::capability::terms_of;
 use dfs_wire::{Code, Refusal, v1};
 use futures::future::join_all;
+use tokio::time::Instant;
 
 use crate::coding::Scheme;
 use crate::extents::{Shared, stopped};
+use crate::gone::unless_gone;
 use crate::health::Took;
 use crate::placement::Holders;
 use crate::store_on::{Cut, store_on};
@@ -31,31 +33,34 @@ pub(crate) async fn store(
     let deadline = shared.env.now() + shared.config.timeout;
     let mut failed: Vec<u64> = Vec::new();
     let (mut full, mut refused, mut asked) = (0, 0, BTreeSet::new());
+    let mut awaited_until = None;
     for round in 0.. {
         let refusal = match place(&shared, redundancy.as_ref(), &failed).await {
-            Ok((holders, extent)) => match store_in(&shared, &holders, extent, &cut).await {
-                Ok(stored) => return Ok(stored),
-                // EXTENTS-C1: the group has not failed.
-                Err(refusal) if refusal.code() == Code::Denied => {
-                    shared.placement.forget_capabilities();
-                    refused += 1;
-                    refusal
-                }
-                Err(refusal) => {
-                    let group = holders.group.group;
-                    tracing::info!(group, %refusal, "storing an extent in another group");
-                    shared.placement.forget_open(group);
-                    failed.push(group);
-                    let units = holders.units.iter().map(|unit| unit.unit_id);
-                    let known = asked.len();
-                    asked.extend(units);
-                    if asked.len() > known {
-                        full = 0; // there may be more such units, and one of them may have space
+            Ok((holders, extent)) => {
+                match store_or_leave(&shared, &holders, extent, &cut, &mut awaited_until).await {
+                    Ok(stored) => return Ok(stored),
+                    // EXTENTS-C1: the group has not failed.
+                    Err(refusal) if refusal.code() == Code::Denied => {
+                        shared.placement.forget_capabilities();
+                        refused += 1;
+                        refusal
                     }
-                    refused += u32::from(!refusal.is_retryable());
-                    refusal
+                    Err(refusal) => {
+                        let group = holders.group.group;
+                        tracing::info!(group, %refusal, "storing an extent in another group");
+                        shared.placement.forget_open(group);
+                        failed.push(group);
+                        let units = holders.units.iter().map(|unit| unit.unit_id);
+                        let known = asked.len();
+                        asked.extend(units);
+                        if asked.len() > known {
+                            full = 0; // there may be more such units, and one of them may have space
+                        }
+                        refused += u32::from(!refusal.is_retryable());
+                        refusal
+                    }
                 }
-            },
+            }
             Err(refusal) if !refusal.is_retryable() => return Err(refusal),
             Err(refusal) => {
                 // There are no other units, so ask those that failed again: they may have recovered.
@@ -63,7 +68,9 @@ pub(crate) async fn store(
                 refusal
             }
         };
-        full += u32::from(refusal.code() == Code::NoSpace);
+        // A unit that was left may return in a moment, and be the only one with space.
+        let may_return = awaited_until.is_some_and(|until| shared.env.now() < until);
+        full += u32::from(refusal.code() == Code::NoSpace && !may_return);
         let is_over = !shared.stores.grants_retry(round, deadline);
         if refused >= REFUSED_MAX || full >= FULL_MAX || is_over {
             return Err(refusal);
@@ -89,6 +96,19 @@ async fn place(
     placement.forget_capabilities();
     let holders = Box::pin(placement.open(redundancy, failed, &shared.health)).await?;
     Ok((holders, extent))
+}
+
+/// Also notes until when the store would have waited, if it leaves a unit that is gone.
+async fn store_or_leave(
+    shared: &Arc<Shared>,
+    holders: &Holders,
+    extent: v1::ExtentId,
+    cut: &Cut,
+    awaited_until: &mut Option<Instant>,
+) -> Result<v1::ExtentRef, Refusal> {
+    let storing = Box::pin(store_in(shared, holders, extent, cut));
+    let stored = unless_gone(shared, holders, storing).await;
+    stored.inspect_err(|_| *awaited_until = Some(shared.env.now() + shared.config.store_timeout))?
 }
 
 pub(crate) async fn store_in(

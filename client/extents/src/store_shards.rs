@@ -36,7 +36,7 @@ pub(crate) async fn store_shards(
     cut: &Cut,
 ) -> Result<(), Refusal> {
     let group = &holders.group;
-    let durable = scheme.data() as usize + 1;
+    let durable = scheme.durable();
     if holders.units.len() < durable {
         let what = format!("group {}", group.group);
         let why = format!("it has fewer than {durable} units");

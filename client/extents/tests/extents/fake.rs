@@ -34,6 +34,8 @@ pub(crate) enum Fault {
     Full,
     /// Answers neither stores nor loads.
     Hangs,
+    /// Does the same, and the sequencer has noticed it.
+    MachineHangs,
     /// Reports another extent as stored.
     StoresOther,
     Absent,
@@ -202,7 +204,7 @@ impl LogUnit for Unit {
                 return Err(Refusal::new(code, "store", "a fake"));
             }
             Fault::Full => return Err(Refusal::new(Code::NoSpace, "store", "a fake")),
-            Fault::Hangs => std::future::pending().await,
+            Fault::Hangs | Fault::MachineHangs => std::future::pending().await,
             Fault::Holds => {
                 self.held_bytes
                     .fetch_add(data.len() as u64, Ordering::SeqCst);
@@ -235,7 +237,7 @@ impl LogUnit for Unit {
         let turn = self.loads.fetch_add(1, Ordering::SeqCst);
         self.check(&request.capability)?;
         self.take_time(turn).await;
-        if self.fault() == Fault::Hangs {
+        if matches!(self.fault(), Fault::Hangs | Fault::MachineHangs) {
             std::future::pending::<()>().await;
         }
         let stored = self
@@ -341,7 +343,10 @@ impl Cluster {
         });
         let units = self.units.iter().map(|(unit_id, unit)| v1::UnitRef {
             unit_id: *unit_id,
-            live: !matches!(unit.fault(), Fault::Away | Fault::Dead),
+            live: !matches!(
+                unit.fault(),
+                Fault::Away | Fault::Dead | Fault::MachineHangs
+            ),
             state: match unit.fault() {
                 Fault::Dead => v1::UnitState::Dead as i32,
                 _ => v1::UnitState::Active as i32,
@@ -364,7 +369,10 @@ impl Placer for Cluster {
         failed_groups: Vec<u64>,
     ) -> Result<v1::Placement, Refusal> {
         self.reported.lock().extend(&failed_groups);
-        let placement = self.placement(|group| !failed_groups.contains(&group));
+        let is_gone = |id: &u64| self.units[id].fault() == Fault::MachineHangs;
+        let placement = self.placement(|group| {
+            !failed_groups.contains(&group) && !self.groups[&group].iter().any(is_gone)
+        });
         if placement.groups.is_empty() {
             return Err(Refusal::new(Code::Unavailable, "place", "no group is left"));
         }

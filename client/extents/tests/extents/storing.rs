@@ -1,5 +1,6 @@
 //! Tests that a store writes the same bytes to every member, even if one of them fails.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -178,6 +179,55 @@ async fn writers_avoid_a_slow_unit() {
     }
     let since = count(2) - before;
     assert!(since > 300, "{since} of 1000");
+}
+
+/// Returns the group of an extent and the time of its store, if unit 2 gets this fault after the group was offered.
+async fn store_at_fault(cluster: &Arc<Cluster>, fault: Fault) -> (u64, Duration) {
+    let (env, bytes) = (dfs_env::Env::real(), crate::fake::bytes(50_000));
+    let extents = cluster.extents(ExtentsConfig::default());
+    store(&extents, &bytes, MIB).await.unwrap();
+    cluster.set(2, fault);
+    let begun = env.now();
+    let stored = store(&extents, &bytes, MIB).await.unwrap();
+    (stored.extents[0].group, env.now() - begun)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_writer_leaves_a_silent_unit_early_only_if_it_is_gone() {
+    let timeout = ExtentsConfig::default().store_timeout;
+    let copies = || Cluster::new(&[&[1, 2], &[1, 3]]);
+    let (group, time) = store_at_fault(&copies(), Fault::MachineHangs).await;
+    assert!(group == 2 && time < timeout / 8, "{group} after {time:?}");
+    let (group, time) = store_at_fault(&copies(), Fault::Hangs).await;
+    assert!(group == 2 && time >= timeout, "{group} after {time:?}");
+
+    // Only a code with two parity shards can do without the unit.
+    for (code, groups, expected) in [
+        ("rs-2-1", [&[1, 2, 3][..], &[1, 3, 4]], 2),
+        ("rs-2-2", [&[1, 2, 3, 4], &[1, 3, 4, 5]], 1),
+    ] {
+        let cluster = Cluster::with(&groups, Some(v1::Redundancy::by_name(code).unwrap()));
+        let (group, time) = store_at_fault(&cluster, Fault::MachineHangs).await;
+        assert!(
+            group == expected && time < timeout / 8,
+            "{code}: {group} after {time:?}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_short_hang_of_the_only_unit_with_space_fails_no_store() {
+    let cluster = Cluster::new(&[&[2], &[1]]);
+    cluster.set(1, Fault::Full);
+    let heal = async {
+        dfs_env::Env::real().sleep(Duration::from_secs(8)).await;
+        cluster.set(2, Fault::None);
+    };
+    let ((group, time), ()) = tokio::join!(store_at_fault(&cluster, Fault::MachineHangs), heal);
+    assert!(
+        group == 1 && time >= Duration::from_secs(7),
+        "{group} after {time:?}"
+    );
 }
 
 /// Each attempt on such a unit costs the whole time-out.

@@ -10,6 +10,9 @@ use futures::stream::FuturesUnordered;
 use crate::dialog::silent;
 use crate::fs::Fs;
 
+/// A unit that is listed as away may still answer, but usually its machine hangs.
+const AWAY_ANSWERS_WITHIN: Duration = Duration::from_millis(200);
+
 /// The status of every role, or a refusal if the role does not answer.
 #[derive(Clone, Debug)]
 pub struct Status {
@@ -42,14 +45,21 @@ impl Fs {
     }
 
     /// Returns the status of each log unit, or a refusal if it does not answer. No materializer is asked.
+    /// It hardly waits for units that are away.
     pub async fn status_of_units(
         &self,
     ) -> Result<Vec<Result<v1::UnitStatusAnswer, Refusal>>, Refusal> {
-        let members = self.sequencer_status().await?.members.unwrap_or_default();
-        let mut asked = Vec::new();
-        for unit in &members.units {
-            asked.push(self.unit_status(unit));
-        }
+        let sequencer = self.sequencer_status().await?;
+        let is_sure = sequencer.is_of_leader() && !sequencer.awaits_members;
+        let units = sequencer.members.unwrap_or_default().units;
+        let asked = units.into_iter().map(|unit| async move {
+            let asked = self.unit_status(&unit);
+            if unit.live || !is_sure {
+                return asked.await;
+            }
+            let answered = self.env().timeout(AWAY_ANSWERS_WITHIN, asked).await;
+            answered.unwrap_or_else(|_| Err(silent("a unit")))
+        });
         Ok(join_all(asked).await)
     }
 
