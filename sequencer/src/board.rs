@@ -219,14 +219,16 @@ impl Seen {
             raft_index: self.members_index,
             away_at_once: String::new(),
             access_news: None,
+            awaits_members: false,
             is_mirror: self.order.mirror.is_some(),
         }
     }
 
     /// Returns the members as all processes see them. A unit that is being removed is shown as Draining, so that no
     /// process relies on it.
-    fn told_members(&self) -> v1::Members {
+    fn told_members(&self, now_us: u64) -> v1::Members {
         let mut told = self.members();
+        told.awaits_members = self.awaits_members(now_us);
         for unit in &mut told.units {
             let is_left = unit.state() == UnitState::Dead;
             if !is_left && self.memory.leaving.has(LeavingMember::Unit(unit.unit_id)) {
@@ -530,7 +532,7 @@ impl Board {
     }
 
     pub(crate) fn tell_members(&self, seen: &Seen) {
-        let now = seen.told_members();
+        let now = seen.told_members(self.now_us());
         self.members.send_if_modified(|told| {
             let differs = **told != now;
             if differs {

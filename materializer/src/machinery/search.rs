@@ -32,6 +32,10 @@ pub(super) fn page(
         let why = "the primary has not received the list of log units yet";
         return Err(Refusal::new(Code::Unavailable, "the search for files", why));
     }
+    if members.awaits_members {
+        let why = "the leading sequencer is new, and does not know yet which log units are away";
+        return Err(Refusal::new(Code::Busy, "the search for files", why));
+    }
     let damage = hub.reports.damage.load_full();
     let affected = Affected::new(&groups, &members, &damage);
     let found = read::search(at, request, &affected)?;

@@ -1,4 +1,4 @@
-//! Requests continue soon if a machine hangs (FOLD-R11, FOLD-D3, FOLD-T4).
+//! Requests continue soon if a machine hangs (FOLD-R11, FOLD-D3, FOLD-T4, EXTENTS-W3).
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
 use crate::shards::{divide, until_served};
@@ -109,6 +109,32 @@ fn a_fetch_leaves_a_holder_that_hangs() {
 }
 
 #[test]
+fn a_writer_leaves_a_unit_that_hangs() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        fs.mkdir(&at("d"), None, false).await.unwrap();
+        for name in ["u1", "u2", "u3", "u4", "u5", "u6"] {
+            let write = async |file| put(&fs, file, 100_000).await.unwrap();
+            join_all((0..8).map(write)).await;
+            let time = pause(&processes, &fs, name, join_all((0..8).map(write))).await;
+            assert!(time < PAUSE_MAX, "{time:?} for {name}");
+        }
+    });
+}
+
+#[test]
+fn the_free_space_is_known_soon_while_a_unit_hangs() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        processes.cut_off("u1", true);
+        processes.sleep(RECOVERY).await;
+        let time = time_of(&fs, async {
+            let answers = fs.status_of_units().await.unwrap();
+            assert_eq!(answers.iter().filter(|it| it.is_err()).count(), 1);
+        });
+        assert!(time.await < PAUSE_MAX / 4);
+    });
+}
+
+#[test]
 fn the_primary_keeps_its_term_while_the_only_sequencer_hangs() {
     quiet_with(SEED, |processes, [fs, ..]| async move {
         fs.mkdir(&at("d"), None, false).await.unwrap();
@@ -124,6 +150,29 @@ fn the_primary_keeps_its_term_while_the_only_sequencer_hangs() {
             join(put(&fs, file, 10), heal).await.0.unwrap();
             processes.sleep(RECOVERY).await;
             assert_eq!(terms().await, before, "after {outage_ms} ms");
+        }
+    });
+}
+
+#[test]
+fn a_new_sequencer_makes_no_file_seem_unreadable() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        fs.mkdir(&at("d"), None, false).await.unwrap();
+        put(&fs, 0, 100_000).await.unwrap();
+        processes.sleep(RECOVERY).await;
+        let top = fs.stat(&at("d"), When::Head).await.unwrap();
+        // The units report to the sequencer later than the primary.
+        let mut unit = 0;
+        while processes.slow_unit(unit, Duration::from_millis(50)) {
+            unit += 1;
+        }
+        processes.crash(processes.sequencer());
+        processes.start(processes.sequencer());
+        for _ in 0..300 {
+            let page = fs.search_affected(MAIN_TREE, &top).next_page().await;
+            let files = page.unwrap().unwrap().files;
+            assert!(files.iter().all(|it| it.away_units.is_empty()), "{files:?}");
+            processes.sleep(Duration::from_millis(10)).await;
         }
     });
 }
