@@ -589,8 +589,9 @@ fn a_restored_copy_does_not_delete_the_stream_of_its_original() {
     ok(&system, "repl run demo --until-idle");
     system.refused(11, "repl resume demo --peer dev".split(' '));
 
-    let (_, advice) = said.trim().rsplit_once("dfsctl ").expect(&said);
-    ok(&other, &format!("{advice} -y"));
+    let mut lines = said.lines();
+    let advice = lines.find_map(|it| it.split_once("in the other cluster: dfsctl "));
+    ok(&other, &format!("{} -y", advice.expect(&said).1));
     let said = system.refused(3, "repl run demo --until-idle".split(' '));
     assert!(said.contains("does not have its other end"), "{said}");
 }
