@@ -208,12 +208,7 @@ impl Decision<'_> {
             xattrs: asked.xattrs && !later.xattrs,
         };
         if parts != asked {
-            self.note_loser(
-                own,
-                change.to.as_ref(),
-                change.lsn(),
-                parts.bytes != asked.bytes,
-            );
+            self.note_lost_change(own, change, parts.bytes != asked.bytes);
         }
         if parts == Parts::default() {
             return Ok(None);
@@ -260,6 +255,10 @@ impl Decision<'_> {
             rows: rows.into(),
             ..write
         }))
+    }
+
+    fn note_lost_change(&mut self, own: &Node, change: &Change, has_lost_bytes: bool) {
+        self.note_loser(own, change.to.as_ref(), change.lsn(), has_lost_bytes);
     }
 
     /// Notes a conflict in which the version of an entry at `lsn` loses. Without a place, it has its present name.
