@@ -31,53 +31,83 @@ pub(crate) async fn store(
     redundancy: Option<v1::Redundancy>,
 ) -> Result<v1::ExtentRef, Refusal> {
     let deadline = shared.env.now() + shared.config.timeout;
-    let mut failed: Vec<u64> = Vec::new();
-    let (mut full, mut refused, mut asked) = (0, 0, BTreeSet::new());
-    let mut awaited_until = None;
+    let mut setbacks = Setbacks::default();
     for round in 0.. {
-        let refusal = match place(&shared, redundancy.as_ref(), &failed).await {
+        let refusal = match place(&shared, redundancy.as_ref(), &setbacks.groups).await {
             Ok((holders, extent)) => {
-                match store_or_leave(&shared, &holders, extent, &cut, &mut awaited_until).await {
-                    Ok(stored) => return Ok(stored),
-                    // EXTENTS-C1: the group has not failed.
-                    Err(refusal) if refusal.code() == Code::Denied => {
-                        shared.placement.forget_capabilities();
-                        refused += 1;
-                        refusal
+                let storing = Box::pin(store_in(&shared, &holders, extent, &cut));
+                let refusal = match unless_gone(&shared, &holders, storing).await {
+                    Ok(Ok(stored)) => return Ok(stored),
+                    Ok(Err(refusal)) => refusal,
+                    Err(gone) => {
+                        setbacks.awaited_until =
+                            Some(shared.env.now() + shared.config.store_timeout);
+                        gone
                     }
-                    Err(refusal) => {
-                        let group = holders.group.group;
-                        tracing::info!(group, %refusal, "storing an extent in another group");
-                        shared.placement.forget_open(group);
-                        failed.push(group);
-                        let units = holders.units.iter().map(|unit| unit.unit_id);
-                        let known = asked.len();
-                        asked.extend(units);
-                        if asked.len() > known {
-                            full = 0; // there may be more such units, and one of them may have space
-                        }
-                        refused += u32::from(!refusal.is_retryable());
-                        refusal
-                    }
-                }
+                };
+                setbacks.note_failure(&shared, &holders, &refusal);
+                refusal
             }
             Err(refusal) if !refusal.is_retryable() => return Err(refusal),
             Err(refusal) => {
                 // There are no other units, so ask those that failed again: they may have recovered.
-                failed.clear();
+                setbacks.groups.clear();
                 refusal
             }
         };
-        // A unit that was left may return in a moment, and be the only one with space.
-        let may_return = awaited_until.is_some_and(|until| shared.env.now() < until);
-        full += u32::from(refusal.code() == Code::NoSpace && !may_return);
-        let is_over = !shared.stores.grants_retry(round, deadline);
-        if refused >= REFUSED_MAX || full >= FULL_MAX || is_over {
+        if refusal.code() == Code::NoSpace {
+            setbacks.note_no_space(shared.env.now());
+        }
+        if setbacks.are_too_many() || !shared.stores.grants_retry(round, deadline) {
             return Err(refusal);
         }
         shared.pause(round).await;
     }
     Err(stopped())
+}
+
+/// The failed attempts to store one extent.
+#[derive(Default)]
+struct Setbacks {
+    /// The groups that the placer must not offer.
+    groups: Vec<u64>,
+    /// The units of all groups that have failed.
+    units: BTreeSet<u64>,
+    /// Counted up to [`FULL_MAX`] and [`REFUSED_MAX`].
+    full: u32,
+    refused: u32,
+    /// A unit that was gone may return until then, and be the only one with space.
+    awaited_until: Option<Instant>,
+}
+
+impl Setbacks {
+    /// Notes that a group has not stored the extent, and removes the cause from the cache of placements.
+    fn note_failure(&mut self, shared: &Shared, holders: &Holders, refusal: &Refusal) {
+        // EXTENTS-C1: the group has not failed.
+        if refusal.code() == Code::Denied {
+            shared.placement.forget_capabilities();
+            self.refused += 1;
+            return;
+        }
+        let (group, known) = (holders.group.group, self.units.len());
+        tracing::info!(group, %refusal, "storing an extent in another group");
+        shared.placement.forget_open(group);
+        self.groups.push(group);
+        self.units
+            .extend(holders.units.iter().map(|unit| unit.unit_id));
+        if self.units.len() > known {
+            self.full = 0; // there may be more such units, and one of them may have space
+        }
+        self.refused += u32::from(!refusal.is_retryable());
+    }
+
+    fn note_no_space(&mut self, now: Instant) {
+        self.full += u32::from(self.awaited_until.is_none_or(|until| until <= now));
+    }
+
+    fn are_too_many(&self) -> bool {
+        self.refused >= REFUSED_MAX || self.full >= FULL_MAX
+    }
 }
 
 /// Chooses a group and an id for an extent.
@@ -96,19 +126,6 @@ async fn place(
     placement.forget_capabilities();
     let holders = Box::pin(placement.open(redundancy, failed, &shared.health)).await?;
     Ok((holders, extent))
-}
-
-/// Also notes until when the store would have waited, if it leaves a unit that is gone.
-async fn store_or_leave(
-    shared: &Arc<Shared>,
-    holders: &Holders,
-    extent: v1::ExtentId,
-    cut: &Cut,
-    awaited_until: &mut Option<Instant>,
-) -> Result<v1::ExtentRef, Refusal> {
-    let storing = Box::pin(store_in(shared, holders, extent, cut));
-    let stored = unless_gone(shared, holders, storing).await;
-    stored.inspect_err(|_| *awaited_until = Some(shared.env.now() + shared.config.store_timeout))?
 }
 
 pub(crate) async fn store_in(

@@ -192,23 +192,13 @@ impl Decision<'_> {
         partner: &Node,
         change: &Change,
     ) -> Result<Option<Write>, Refusal> {
-        let theirs = partner.waiting;
-        let asked = Parts {
-            names: false,
-            bytes: change.parts.bytes && own.row.bytes_lsn < change.lsn(),
-            ..change.parts
-        };
         let later = Box::pin(self.changed_later(own, partner, change)).await?;
-        let has_new_bytes = partner.has_new_bytes();
-        let mut parts = Parts {
-            names: false,
-            bytes: asked.bytes && !(later.bytes && has_new_bytes),
-            time: asked.time && !later.time,
-            access: asked.access && !later.access,
-            xattrs: asked.xattrs && !later.xattrs,
-        };
+        let (theirs, has_new_bytes) = (partner.waiting, partner.has_new_bytes());
+        let asked = unsent_parts(own, change);
+        let mut parts = winning_parts(asked, later, partner);
         if parts != asked {
-            self.note_lost_change(own, change, parts.bytes != asked.bytes);
+            let has_lost_bytes = parts.bytes != asked.bytes;
+            self.note_loser(own, change.to.as_ref(), change.lsn(), has_lost_bytes);
         }
         if parts == Parts::default() {
             return Ok(None);
@@ -255,10 +245,6 @@ impl Decision<'_> {
             rows: rows.into(),
             ..write
         }))
-    }
-
-    fn note_lost_change(&mut self, own: &Node, change: &Change, has_lost_bytes: bool) {
-        self.note_loser(own, change.to.as_ref(), change.lsn(), has_lost_bytes);
     }
 
     /// Notes a conflict in which the version of an entry at `lsn` loses. Without a place, it has its present name.
@@ -490,6 +476,26 @@ impl Decision<'_> {
             completes: true,
             ..Write::at(node, place.clone(), action, node.row.clone())
         }))
+    }
+}
+
+/// Returns the parts of a change without its names, and without bytes that were sent with an earlier change.
+fn unsent_parts(own: &Node, change: &Change) -> Parts {
+    Parts {
+        names: false,
+        bytes: change.parts.bytes && own.row.bytes_lsn < change.lsn(),
+        ..change.parts
+    }
+}
+
+/// Leaves out the parts that the partner has changed `later`.
+fn winning_parts(asked: Parts, later: Parts, partner: &Node) -> Parts {
+    Parts {
+        names: false,
+        bytes: asked.bytes && !(later.bytes && partner.has_new_bytes()),
+        time: asked.time && !later.time,
+        access: asked.access && !later.access,
+        xattrs: asked.xattrs && !later.xattrs,
     }
 }
 
