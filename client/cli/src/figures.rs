@@ -90,6 +90,12 @@ pub fn span(d: Duration) -> String {
     }
 }
 
+/// Returns `None` if the entry is no file, or if its checksum is not stored.
+pub fn checksum(entry: &dfs_fs::Entry) -> Option<String> {
+    let is_known = entry.kind == dfs_fs::Kind::File && entry.has_checksum();
+    is_known.then(|| format!("{:08x}", entry.crc32c))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

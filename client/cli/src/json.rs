@@ -1,5 +1,6 @@
 //! The output of `-o json`. It has `apiVersion`, numbers without formatting, `lsn` and `request_id`.
 use dfs_env::hex;
+use dfs_fs::{Entry, Kind, v1};
 use serde_json::{Map, Value, json};
 
 pub const API_VERSION: &str = "dfs/v1";
@@ -29,5 +30,27 @@ pub fn put_bytes(object: &mut Value, key: &str, bytes: &[u8]) {
 pub fn at_path(path: &[u8]) -> Value {
     let mut object = json!({});
     put_bytes(&mut object, "path", &[b"/", path].concat());
+    object
+}
+
+/// Returns the fields that every description of an entry has.
+pub fn of_entry(entry: &Entry, path: &[u8]) -> Value {
+    let mut object = at_path(path);
+    object["type"] = entry.kind_name().into();
+    object["inode"] = entry.inode.into();
+    object["mode"] = entry.mode.into();
+    object["uid"] = entry.uid.into();
+    object["gid"] = entry.gid.into();
+    object["mtime_ns"] = entry.mtime_ns.into();
+    if entry.kind == Kind::Symlink {
+        put_bytes(&mut object, "target", &entry.link_target);
+    }
+    object
+}
+
+pub fn of_xattr(xattr: &v1::Xattr) -> Value {
+    let mut object = json!({ "bytes": xattr.value.len() });
+    put_bytes(&mut object, "name", &xattr.name);
+    put_bytes(&mut object, "value", &xattr.value);
     object
 }

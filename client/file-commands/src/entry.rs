@@ -108,7 +108,7 @@ fn cells(entry: &Entry, shown: &[u8], detail: Detail) -> Vec<String> {
         cells.push(entry.inode.to_string());
         cells.push(entry.extents.to_string());
         let unknown = if entry.kind == Kind::File { "-" } else { "" };
-        cells.push(checksum(entry).unwrap_or_else(|| unknown.to_owned()));
+        cells.push(figures::checksum(entry).unwrap_or_else(|| unknown.to_owned()));
     }
     cells.push(name);
     cells
@@ -132,11 +132,6 @@ pub(crate) fn size(entry: &Entry) -> u64 {
     }
 }
 
-/// Returns `None` if the entry is no file, or if its checksum is not stored.
-pub(crate) fn checksum(entry: &Entry) -> Option<String> {
-    (entry.kind == Kind::File && entry.has_checksum()).then(|| format!("{:08x}", entry.crc32c))
-}
-
 fn letter(entry: &Entry) -> char {
     if let Some(special) = entry.special {
         return match special.kind() {
@@ -156,26 +151,20 @@ fn letter(entry: &Entry) -> char {
 
 /// Returns raw numbers. Times are in ns and µs, as they are stored.
 pub(crate) fn to_json(entry: &Entry, path: &[u8]) -> Value {
-    let mut object = json::at_path(path);
+    let mut object = json::of_entry(entry, path);
     put_bytes(&mut object, "name", &entry.name);
-    object["type"] = entry.kind_name().into();
-    object["inode"] = entry.inode.into();
     object["parent"] = entry.parent.into();
     object["links"] = entry.links.into();
-    object["mode"] = entry.mode.into();
-    object["uid"] = entry.uid.into();
-    object["gid"] = entry.gid.into();
-    object["mtime_ns"] = entry.mtime_ns.into();
     object["version_lsn"] = entry.lsn.into();
     object["version_time_us"] = entry.log_time_us.into();
     match entry.kind {
         Kind::File => {
             object["size"] = entry.size.into();
-            object["crc32c"] = checksum(entry).into();
+            object["crc32c"] = figures::checksum(entry).into();
             object["extents"] = entry.extents.into();
         }
         Kind::Directory => object["children"] = entry.children.into(),
-        Kind::Symlink => put_bytes(&mut object, "target", &entry.link_target),
+        Kind::Symlink => {}
     }
     object
 }

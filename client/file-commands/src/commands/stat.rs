@@ -111,7 +111,7 @@ fn lines(
             if let Some(compressed) = &stored.compressed {
                 lines.push(("compressed", compressed.shown()));
             }
-            let crc32c = entry::checksum(entry);
+            let crc32c = figures::checksum(entry);
             let unknown = || "not stored; dfsctl checksum computes it".to_owned();
             lines.push(("crc32c", crc32c.unwrap_or_else(unknown)));
         }

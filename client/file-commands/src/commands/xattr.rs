@@ -115,14 +115,8 @@ async fn list(call: &Call, args: &List) -> Outcome {
 /// Prints the attributes of an entry. If there may be several entries, each line begins with the path.
 async fn list_one(call: &Call, path: &OsStr, several: bool) -> Outcome {
     let (place, seen) = read(call, path).await?;
-    let one = |xattr: &v1::Xattr| {
-        let mut object = json!({ "bytes": xattr.value.len() });
-        json::put_bytes(&mut object, "name", &xattr.name);
-        json::put_bytes(&mut object, "value", &xattr.value);
-        object
-    };
     let mut fields = json::at_path(place.at.path());
-    fields["xattrs"] = seen.xattrs.iter().map(one).collect::<Vec<_>>().into();
+    fields["xattrs"] = seen.xattrs.iter().map(json::of_xattr).collect();
     let line = |xattr: &v1::Xattr| {
         let before = match several {
             true => format!("{}  ", place.typed),

@@ -81,27 +81,15 @@ async fn list(call: &Call, reached: &Reached, top: &Top) -> Outcome {
 
 /// `path` has no slash at its beginning.
 fn item(path: &[u8], entry: &Entry) -> Item {
-    let mut fields = json::at_path(path);
-    fields["type"] = entry.kind_name().into();
-    fields["inode"] = entry.inode.into();
+    let mut fields = json::of_entry(entry, path);
     fields["links"] = entry.links.into();
-    fields["mode"] = entry.mode.into();
-    fields["uid"] = entry.uid.into();
-    fields["gid"] = entry.gid.into();
-    fields["mtime_ns"] = entry.mtime_ns.into();
     fields["version_lsn"] = entry.lsn.into();
     let letter = match entry.kind {
         Kind::Directory => 'd',
-        Kind::Symlink => {
-            json::put_bytes(&mut fields, "target", &entry.link_target);
-            'l'
-        }
+        Kind::Symlink => 'l',
         Kind::File => {
             fields["size"] = entry.size.into();
-            fields["crc32c"] = entry
-                .has_checksum()
-                .then(|| format!("{:08x}", entry.crc32c))
-                .into();
+            fields["crc32c"] = figures::checksum(entry).into();
             '-'
         }
     };

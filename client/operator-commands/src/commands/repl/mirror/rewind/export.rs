@@ -2,14 +2,13 @@
 use crate::commands::log;
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
-use dfs_cli::json::{self, put_bytes};
 use dfs_cli::owner::Names;
-use dfs_cli::{Exit, acl, events, figures, quote};
+use dfs_cli::{Exit, acl, events, figures, json, quote};
 use dfs_fs::{Address, Branch, Entry, Fs, Kind, MAIN_TREE, Part, When};
-use dfs_wire::v1::{self, NamedPinKind};
+use dfs_wire::v1::NamedPinKind;
 use dfs_wire::{Code, Refusal};
 use futures::{StreamExt, TryStreamExt};
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs::File;
@@ -267,28 +266,13 @@ impl Export<'_> {
 
 /// Returns all that a user can set for an entry, except for the bytes of a file. `branch` is `None` in the main tree.
 fn entry_json(entry: &Entry, path: &[u8], branch: Option<&str>) -> Value {
-    let xattr_json = |xattr: &v1::Xattr| {
-        let mut fields = json!({});
-        put_bytes(&mut fields, "name", &xattr.name);
-        put_bytes(&mut fields, "value", &xattr.value);
-        fields
-    };
-    let mut fields = json::at_path(path);
+    let mut fields = json::of_entry(entry, path);
     fields["branch"] = branch.into();
-    fields["type"] = entry.kind_name().into();
-    fields["inode"] = entry.inode.into();
-    fields["mode"] = entry.mode.into();
-    fields["uid"] = entry.uid.into();
-    fields["gid"] = entry.gid.into();
-    fields["mtime_ns"] = entry.mtime_ns.into();
-    if entry.kind == Kind::Symlink {
-        put_bytes(&mut fields, "target", &entry.link_target);
-    }
     if let Some(special) = entry.special {
         fields["major"] = special.major.into();
         fields["minor"] = special.minor.into();
     }
     fields["acl"] = acl::to_json(entry, &Names::default());
-    fields["xattrs"] = entry.xattrs.iter().map(xattr_json).collect();
+    fields["xattrs"] = entry.xattrs.iter().map(json::of_xattr).collect();
     fields
 }
