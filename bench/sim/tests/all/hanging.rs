@@ -122,13 +122,20 @@ fn a_writer_leaves_a_unit_that_hangs() {
 }
 
 #[test]
-fn the_free_space_is_known_soon_while_a_unit_hangs() {
+fn the_free_space_is_known_soon_while_members_hang() {
     quiet_with(SEED, |processes, [fs, ..]| async move {
+        processes.sleep(RECOVERY).await;
         processes.cut_off("u1", true);
+        processes.cut_off(processes.primary().await, true);
         processes.sleep(RECOVERY).await;
         let time = time_of(&fs, async {
             let answers = fs.status_of_units().await.unwrap();
             assert_eq!(answers.iter().filter(|it| it.is_err()).count(), 1);
+        });
+        assert!(time.await < PAUSE_MAX / 4);
+        let time = time_of(&fs, async {
+            let all = fs.status().await.unwrap().materializers;
+            assert_eq!(all.iter().filter(|it| it.1.is_err()).count(), 1);
         });
         assert!(time.await < PAUSE_MAX / 4);
     });

@@ -10,7 +10,7 @@ use futures::stream::FuturesUnordered;
 use crate::dialog::silent;
 use crate::fs::Fs;
 
-/// A unit that is listed as away may still answer, but usually its machine hangs.
+/// A member that is listed as away may still answer, but usually its machine hangs.
 const AWAY_ANSWERS_WITHIN: Duration = Duration::from_millis(200);
 
 /// The status of every role, or a refusal if the role does not answer.
@@ -22,18 +22,19 @@ pub struct Status {
 }
 
 impl Fs {
-    /// Asks all roles at the same time. Waits for each no longer than one attempt.
+    /// Asks all roles at the same time. Waits for each no longer than one attempt, and hardly for those that are away.
     pub async fn status(&self) -> Result<Status, Refusal> {
         let sequencer = self.sequencer_status().await?;
-        let members = sequencer.members.clone().unwrap_or_default();
+        let (listed, members) = (&sequencer, sequencer.members.clone().unwrap_or_default());
         let units = members.units.into_iter().map(|unit| async move {
-            let status = self.unit_status(&unit).await;
+            let status = self.unit_status(listed, &unit).await;
             (unit, status)
         });
         let materializers = members.members.into_iter();
         let materializers = materializers.filter(|member| member.is_materializer());
         let materializers = materializers.map(|member| async move {
-            let status = self.materializer_status(&member).await;
+            let limit = self.patience_with(listed, !member.gone);
+            let status = self.materializer_status_within(&member, limit).await;
             (member, status)
         });
         let (units, materializers) = futures::join!(join_all(units), join_all(materializers));
@@ -44,22 +45,15 @@ impl Fs {
         })
     }
 
-    /// Returns the status of each log unit, or a refusal if it does not answer. No materializer is asked.
-    /// It hardly waits for units that are away.
+    /// Returns only the units of [`Fs::status`]. No materializer is asked.
     pub async fn status_of_units(
         &self,
     ) -> Result<Vec<Result<v1::UnitStatusAnswer, Refusal>>, Refusal> {
         let sequencer = self.sequencer_status().await?;
-        let is_sure = sequencer.is_of_leader() && !sequencer.awaits_members;
-        let units = sequencer.members.unwrap_or_default().units;
-        let asked = units.into_iter().map(|unit| async move {
-            let asked = self.unit_status(&unit);
-            if unit.live || !is_sure {
-                return asked.await;
-            }
-            let answered = self.env().timeout(AWAY_ANSWERS_WITHIN, asked).await;
-            answered.unwrap_or_else(|_| Err(silent("a unit")))
-        });
+        let mut asked = Vec::new();
+        for unit in sequencer.members.iter().flat_map(|it| &it.units) {
+            asked.push(self.unit_status(&sequencer, unit));
+        }
         Ok(join_all(asked).await)
     }
 
@@ -112,7 +106,11 @@ impl Fs {
         self.patiently("the sequencer", asked).await
     }
 
-    async fn unit_status(&self, unit: &v1::UnitRef) -> Result<v1::UnitStatusAnswer, Refusal> {
+    async fn unit_status(
+        &self,
+        listed: &v1::SequencerStatusAnswer,
+        unit: &v1::UnitRef,
+    ) -> Result<v1::UnitStatusAnswer, Refusal> {
         let connector = &self.shared.dialog.connector;
         let request = v1::UnitStatusRequest {
             unit_id: unit.unit_id,
@@ -124,12 +122,22 @@ impl Fs {
                 .status(request)
                 .await
         };
-        self.patiently("a unit", asked).await
+        let limit = self.patience_with(listed, unit.live);
+        self.within(limit, "a unit", asked).await
     }
 
     pub(super) async fn materializer_status(
         &self,
         member: &v1::Member,
+    ) -> Result<v1::MaterializerStatusAnswer, Refusal> {
+        self.materializer_status_within(member, self.patience())
+            .await
+    }
+
+    async fn materializer_status_within(
+        &self,
+        member: &v1::Member,
+        limit: Duration,
     ) -> Result<v1::MaterializerStatusAnswer, Refusal> {
         let connector = &self.shared.dialog.connector;
         let asked = async {
@@ -139,7 +147,7 @@ impl Fs {
                 .status()
                 .await
         };
-        self.patiently("a materializer", asked).await
+        self.within(limit, "a materializer", asked).await
     }
 
     pub(super) async fn patiently<T>(
@@ -147,9 +155,24 @@ impl Fs {
         who: &str,
         asked: impl Future<Output = Result<T, Refusal>>,
     ) -> Result<T, Refusal> {
-        match self.env().timeout(self.patience(), asked).await {
-            Ok(answered) => answered,
-            Err(_) => Err(silent(who)),
+        self.within(self.patience(), who, asked).await
+    }
+
+    async fn within<T>(
+        &self,
+        limit: Duration,
+        who: &str,
+        asked: impl Future<Output = Result<T, Refusal>>,
+    ) -> Result<T, Refusal> {
+        let answered = self.env().timeout(limit, asked).await;
+        answered.unwrap_or_else(|_| Err(silent(who)))
+    }
+
+    /// Returns the time for a member of this list. Only a leader that has heard all members knows which are away.
+    fn patience_with(&self, listed: &v1::SequencerStatusAnswer, is_live: bool) -> Duration {
+        match is_live || !listed.is_of_leader() || listed.awaits_members {
+            true => self.patience(),
+            false => self.patience().min(AWAY_ANSWERS_WITHIN),
         }
     }
 
