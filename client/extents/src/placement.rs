@@ -132,7 +132,9 @@ impl PlacementCache {
         if now.duration_since(open.since) > OPEN_FOR {
             return None;
         }
-        state.one_of(open, health)
+        // A reader may have learned that a unit is away. The placer then has a better group.
+        let is_whole = |holders: &Holders| holders.units.iter().all(|unit| unit.live);
+        state.one_of(open, health).filter(is_whole)
     }
 
     /// Notes that this group failed a writer, so it is not offered again by this client.

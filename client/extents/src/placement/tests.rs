@@ -154,3 +154,56 @@ async fn clients_begin_with_any_group_and_then_take_each_in_turn() {
     }
     assert_eq!(firsts.len(), 4);
 }
+
+/// Offers each group once. Its unit is away when somebody asks for the group again.
+#[derive(Default)]
+struct Leaving(AtomicU64);
+
+fn on_one_unit(group: u64, live: bool) -> v1::Placement {
+    let unit_id = group;
+    v1::Placement {
+        groups: vec![v1::Group {
+            group,
+            unit_ids: vec![unit_id],
+            ..v1::Group::default()
+        }],
+        units: vec![v1::UnitRef {
+            unit_id,
+            live,
+            ..v1::UnitRef::default()
+        }],
+        ..v1::Placement::default()
+    }
+}
+
+#[async_trait::async_trait]
+impl Placer for Leaving {
+    async fn place(
+        &self,
+        _: Option<v1::Redundancy>,
+        _: Vec<u64>,
+    ) -> Result<v1::Placement, Refusal> {
+        Ok(on_one_unit(
+            self.0.fetch_add(1, Ordering::Relaxed) + 1,
+            true,
+        ))
+    }
+
+    async fn groups(&self, groups: Vec<u64>) -> Result<v1::Placement, Refusal> {
+        Ok(on_one_unit(groups[0], false))
+    }
+
+    async fn next_extent(&self) -> Result<v1::ExtentId, Refusal> {
+        Ok(v1::ExtentId::default())
+    }
+}
+
+#[tokio::test]
+async fn a_writer_gets_no_group_in_which_a_reader_has_missed_a_unit() {
+    let cache = PlacementCache::new(Env::real(), Arc::new(Leaving::default()));
+    let health = Health::new(Env::real());
+    let open = async || cache.open(None, &[], &health).await.unwrap().group.group;
+    assert_eq!([open().await, open().await], [1, 1]);
+    cache.holders(1, true).await.unwrap();
+    assert_eq!(open().await, 2);
+}
