@@ -80,6 +80,7 @@ async fn cause_of(call: &Call, mount: &Mount, directory: &Path) -> Option<Stop> 
         act: format!(
             "if the cluster was rewound, or restored from an older copy, end the programs that use the mount, run dfsctl umount {directory}, and mount it again"
         ),
+        is_partial: false,
     })
 }
 

@@ -78,11 +78,14 @@ pub async fn lost_keys(
 }
 
 fn stop(seen: &Seen) -> Option<Stop> {
-    let mut problems = problems(seen).into_iter();
-    let problem = problems.find(|problem| problem.stops && !problem.loses)?;
+    let stopping = problems(seen)
+        .into_iter()
+        .filter(|it| it.stops && !it.loses);
+    let problem = stopping.min_by_key(|it| it.is_partial)?;
     Some(Stop {
         what: problem.what,
         act: problem.act,
+        is_partial: problem.is_partial,
     })
 }
 

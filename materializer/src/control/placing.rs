@@ -312,7 +312,7 @@ pub(crate) fn new_group(
     let open: Vec<&v1::Group> = groups.iter().filter(|group| !group.closed).collect();
     let candidates = units.candidates(rule);
     if candidates.len() < needs.least as usize {
-        return Err(too_few(units, candidates.len(), rule, needs));
+        return Err(too_few(units, rule, needs, needs.least));
     }
     let alike = open.iter().filter(|group| group.redundancy == Some(*rule));
     if alike.count() >= GROUPS_OPEN_MAX {
@@ -383,7 +383,7 @@ pub(crate) fn check_whole(rule: &v1::Redundancy, units: &Units<'_>) -> Result<()
     if candidates >= needs.units as usize {
         return Ok(());
     }
-    let refusal = too_few(units, candidates, rule, needs);
+    let refusal = too_few(units, rule, needs, needs.units);
     let advice = match (refusal.code(), rule.rule) {
         (Code::Unavailable, Some(Rule::Replicated(_))) => {
             "Start other log units (dfsctl serve unit --config FILE), or ask for fewer copies"
@@ -429,8 +429,9 @@ pub(crate) fn require_format(what: &str, needed: u32, in_force: u32) -> Result<(
     Err(Refusal::new(Code::State, what, why).advice(advice))
 }
 
-/// Refuses because there are too few units. Waiting helps only if the missing units will return.
-fn too_few(units: &Units<'_>, candidates: usize, rule: &v1::Redundancy, needs: Needs) -> Refusal {
+/// Refuses because there are fewer units than `required`. Waiting helps only if the missing units will return.
+fn too_few(units: &Units<'_>, rule: &v1::Redundancy, needs: Needs, required: u32) -> Refusal {
+    let candidates = units.candidates(rule).len();
     // Units that were removed are no longer missing.
     let members = units.by_id.values();
     let members = members.filter(|unit| unit.state() != v1::UnitState::Dead);
@@ -451,7 +452,7 @@ fn too_few(units: &Units<'_>, candidates: usize, rule: &v1::Redundancy, needs: N
         why.push_str(&format!("; unit {} is {}", unit.unit_id, state_of(unit)));
     }
     if matches!(rule.rule, Some(Rule::Rs(_))) {
-        let lacking = needs.units as usize - candidates;
+        let lacking = required as usize - candidates;
         let are = if lacking == 1 { "is" } else { "are" };
         why.push_str(&format!("; {lacking} more {are} needed"));
     }

@@ -440,6 +440,7 @@ fn shards_need_a_unit_each_and_those_that_are_away_are_named() {
     let members = members_of(all);
     let refused = placing::new_group(&[], &rule, &Units::new(&members)).unwrap_err();
     assert_eq!(refused.code(), Code::Unavailable);
+    assert!(refused.get().why.ends_with("1 more is needed"), "{refused}");
     assert!(placing::check_format(Some(&rule), 3).is_err());
     assert!(placing::check_format(Some(&replicated(3)), 3).is_ok());
     // Replicas of an older build do not report the policy of a directory.

@@ -15,6 +15,8 @@ pub struct Stop {
     pub what: String,
     /// The command or the step that solves the problem.
     pub act: String,
+    /// It stops only some files, so a request may have failed for a reason of its own.
+    pub is_partial: bool,
 }
 
 impl Stop {
@@ -70,7 +72,10 @@ pub fn explained(failure: Failure, stops: Option<&Stop>) -> Failure {
     let Some(stop) = stops.filter(|_| is_of_cluster(&failure)) else {
         return failure;
     };
-    let why = format!("{} (the last answer: {})", stop.what, failure.why);
+    let why = match stop.is_partial {
+        true => format!("{} (the cluster reports: {})", failure.why, stop.what),
+        false => format!("{} (the last answer: {})", stop.what, failure.why),
+    };
     // If the outcome is unknown, the advice already says how to find it out.
     let advice = match failure.exit {
         Exit::TimedOut => failure.advice,
@@ -109,10 +114,37 @@ mod tests {
     }
 
     #[test]
+    fn a_problem_of_some_files_follows_the_reason_of_the_request() {
+        let why = |is_partial| {
+            let (what, act) = ("group 4 cannot be read".into(), "start unit 3".into());
+            let failure = Failure::new(Exit::Unavailable, "cannot write", "no place", "Try again");
+            let failure = explained(
+                failure,
+                Some(&Stop {
+                    what,
+                    act,
+                    is_partial,
+                }),
+            );
+            assert_eq!(failure.advice, "start unit 3");
+            failure.why
+        };
+        assert_eq!(
+            why(true),
+            "no place (the cluster reports: group 4 cannot be read)"
+        );
+        assert_eq!(
+            why(false),
+            "group 4 cannot be read (the last answer: no place)"
+        );
+    }
+
+    #[test]
     fn the_problem_of_another_cluster_names_it() {
         let stop = Stop {
             what: "unit 3 is away".into(),
             act: "remove it".into(),
+            is_partial: false,
         };
         let own = ["a:1".to_owned(), "b:1".to_owned()];
         assert_eq!(stop.clone().located(&own[1..], &own), stop);

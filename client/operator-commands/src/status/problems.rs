@@ -52,6 +52,8 @@ pub(crate) struct Problem {
     pub(crate) stops: bool,
     /// Contents are lost. Who reads them is refused at once: no other command waits for it.
     pub(crate) loses: bool,
+    /// It stops only the reads of some files.
+    pub(crate) is_partial: bool,
 }
 
 impl Problem {
@@ -71,6 +73,14 @@ impl Problem {
 
     fn stops(self, stops: bool) -> Problem {
         Problem { stops, ..self }
+    }
+
+    fn stops_some(self) -> Problem {
+        Problem {
+            stops: true,
+            is_partial: true,
+            ..self
+        }
     }
 
     fn loses(self) -> Problem {

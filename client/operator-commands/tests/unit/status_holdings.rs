@@ -235,4 +235,5 @@ fn an_unreadable_encoded_group_names_only_the_units_that_are_away() {
     let what = "group 4 cannot be read: too few shards are left while units [8, 9] are away";
     assert_eq!(first.what, what);
     assert!(first.act.starts_with("start the units [8, 9] again"));
+    assert!(stop(&seen).is_some_and(|it| it.is_partial && it.what == what));
 }

@@ -267,7 +267,7 @@ fn unreadable(seen: &Seen, named: &str, away: &[u64], has_live: bool) -> Problem
         )
     };
     let act = disks::advice(seen, away.iter().copied()).unwrap_or_else(start);
-    Problem::of(what).act(act).stops(true)
+    Problem::of(what).act(act).stops_some()
 }
 
 fn problem(seen: &Seen, lack: &Lack, ids: &BTreeSet<u64>) -> Problem {
