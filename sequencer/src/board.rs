@@ -226,7 +226,7 @@ impl Seen {
 
     /// Returns the members as all processes see them. A unit that is being removed is shown as Draining, so that no
     /// process relies on it.
-    fn told_members(&self, now_us: u64) -> v1::Members {
+    pub(crate) fn told_members(&self, now_us: u64) -> v1::Members {
         let mut told = self.members();
         told.awaits_members = self.awaits_members(now_us);
         for unit in &mut told.units {

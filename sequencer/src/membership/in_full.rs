@@ -104,5 +104,7 @@ mod tests {
         seen.memory.pulses.broke(2, 2);
         assert!(seen.awaits_members(5_200_000));
         assert!(!seen.awaits_members(6_000_000), "it is away");
+        let told = [5_200_000, 6_000_000].map(|now_us| seen.told_members(now_us).awaits_members);
+        assert_eq!(told, [true, false]);
     }
 }

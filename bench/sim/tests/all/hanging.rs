@@ -160,26 +160,3 @@ fn the_primary_keeps_its_term_while_the_only_sequencer_hangs() {
         }
     });
 }
-
-#[test]
-fn a_new_sequencer_makes_no_file_seem_unreadable() {
-    quiet_with(SEED, |processes, [fs, ..]| async move {
-        fs.mkdir(&at("d"), None, false).await.unwrap();
-        put(&fs, 0, 100_000).await.unwrap();
-        processes.sleep(RECOVERY).await;
-        let top = fs.stat(&at("d"), When::Head).await.unwrap();
-        // The units report to the sequencer later than the primary.
-        let mut unit = 0;
-        while processes.slow_unit(unit, Duration::from_millis(50)) {
-            unit += 1;
-        }
-        processes.crash(processes.sequencer());
-        processes.start(processes.sequencer());
-        for _ in 0..300 {
-            let page = fs.search_affected(MAIN_TREE, &top).next_page().await;
-            let files = page.unwrap().unwrap().files;
-            assert!(files.iter().all(|it| it.away_units.is_empty()), "{files:?}");
-            processes.sleep(Duration::from_millis(10)).await;
-        }
-    });
-}

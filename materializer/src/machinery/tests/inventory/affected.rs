@@ -59,6 +59,13 @@ fn exactly_the_files_that_lack_copies_are_found() {
             ..unit(1)
         };
         depot.cluster.set_units(vec![away, unit(2)]);
+        // A new leader of the sequencers may only not have heard the unit yet.
+        let members = depot.cluster.members.clone();
+        let set_new = |is_new| members.send_modify(|it| Arc::make_mut(it).awaits_members = is_new);
+        set_new(true);
+        let refused = search(&mut depot.client).await.unwrap_err();
+        assert_eq!(refused.code(), Code::Busy);
+        set_new(false);
         let found = search(&mut depot.client).await.unwrap();
         let intact: Vec<u32> = found.files.iter().map(|it| it.intact).collect();
         assert_eq!(intact, [1, 1, 1, 1, 1, 1, 1, 0, 1]);
