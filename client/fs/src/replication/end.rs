@@ -46,10 +46,29 @@ pub(super) struct End {
     passes_from_us: u64,
 }
 
+impl Stream {
+    /// Returns the pin of a stream. A cluster hides it, or its settings, from users with a low role (FOLD-K7). They get
+    /// `Denied`, because the stream would seem to be deleted.
+    pub async fn pin_in(fs: &Fs, name: &str) -> Result<v1::NamedPin, Refusal> {
+        let found = Box::pin(fs.pin(&PinId::of_stream(name))).await;
+        let found = found.map(|report| report.value.pin.unwrap_or_default());
+        let may_be_hidden = match &found {
+            Ok(pin) => pin.settings.is_empty(),
+            Err(refusal) => refusal.code() == Code::NotFound,
+        };
+        if !may_be_hidden || !fs.lacks_role(v1::UserRole::Operate) {
+            return found;
+        }
+        let why = "the user does not have the role `administer` in one of its clusters";
+        let advice =
+            "Give the user that role with dfsctl role set, or sign in as an administrator there";
+        Err(Refusal::new(Code::Denied, format!("cannot read stream/{name}"), why).advice(advice))
+    }
+}
+
 /// Returns the pin of a stream that can continue.
 pub(super) async fn active_pin(fs: &Fs, name: &str) -> Result<v1::NamedPin, Refusal> {
-    let pin = Box::pin(fs.pin(&PinId::of_stream(name))).await?;
-    let pin = pin.value.pin.unwrap_or_default();
+    let pin = Stream::pin_in(fs, name).await?;
     if pin.state() != PinState::Active {
         let range = pin.lost_range().unwrap_or_default();
         let settings = Stream::settings_of(&pin).ok();

@@ -160,8 +160,7 @@ async fn number_of(cluster: &Cluster) -> Outcome<u64> {
 }
 
 async fn settings(fs: &Fs, name: &str) -> Result<v1::StreamSettings, Refusal> {
-    let report = Box::pin(fs.pin(&PinId::of_stream(name))).await?;
-    Stream::settings_of(&report.value.pin.unwrap_or_default())
+    Stream::settings_of(&Stream::pin_in(fs, name).await?)
 }
 
 /// Returns the directory of the other end as a user types it.

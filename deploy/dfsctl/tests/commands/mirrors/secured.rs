@@ -140,3 +140,53 @@ fn a_mirror_compares_a_mode_of_security_with_its_own() {
     assert!(said.contains("mirror"), "{said}");
     assert!(ok(&west, "security require").contains("is already required"));
 }
+
+#[test]
+fn a_stream_does_not_seem_deleted_to_a_user_who_cannot_see_it() {
+    let (source, target) = (System::up(), System::up());
+    source.steps("mkdir /d");
+    target.steps("mkdir /d");
+    require_security(&target);
+    let (admin, rep) = (signed_in_as(&target, "admin"), signed_in_as(&target, "rep"));
+    let connect = |flags: &str| {
+        let flags = flags.replace("--peer-", "--");
+        source.steps(&format!(
+            "connect {} --name other {flags}; profile use dev",
+            address(&target)
+        ));
+    };
+    connect(&admin);
+    let create = format!("repl create stream s /d other:/d {rep}");
+    source.refused(5, create.split(' '));
+    assert_eq!(
+        ok(&source, "repl list -o name") + &ok(&target, "repl list -o name"),
+        ""
+    );
+
+    ok(&target, "role set rep administer");
+    ok(&source, &create);
+    for role in ["observe", "none"] {
+        ok(&source, "repl pause s");
+        ok(&target, &format!("role set rep {role}"));
+        let said = source.refused(5, ["repl", "resume", "s"]);
+        assert!(
+            said.contains("dfsctl role set") && !said.contains("repl delete"),
+            "{said}"
+        );
+    }
+    ok(&target, "role set rep administer");
+    source.steps("repl resume s; touch /d/f");
+    until("has the file arrived", || {
+        (ok(&target, "ls /d") == "f\n").then_some(())
+    });
+
+    ok(&source, "repl pause s");
+    ok(&target, "role set rep none");
+    connect(&rep);
+    let deleted = source.run("repl delete s -y".split(' '));
+    assert_eq!(deleted.code, 5, "{deleted:?}");
+    assert!(
+        deleted.stderr.contains("dfsctl pin delete stream/s"),
+        "{deleted:?}"
+    );
+}

@@ -7,7 +7,7 @@ use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::profile::Profile;
 use dfs_cli::remote::Cluster;
 use dfs_cli::{Exit, pins, quote};
-use dfs_fs::{Fs, Status};
+use dfs_fs::{Code, Fs, Refusal, Status};
 use dfs_wire::v1::{self, NamedPinKind, PinId};
 use prost::Message;
 use serde_json::json;
@@ -43,7 +43,12 @@ pub(super) async fn way_to(
     connector.speak_for(&config.caller());
     let trying = async {
         let fs = Fs::connect(call.env.clone(), connector, config).await?;
-        fs.pins(NamedPinKind::Stream).await
+        fs.pins(NamedPinKind::Stream).await?;
+        let why = "its user does not have the role `administer`";
+        match fs.lacks_role(v1::UserRole::Administer) {
+            true => Err(Refusal::new(Code::Denied, "the target", why)),
+            false => Ok(()),
+        }
     };
     let Err(refusal) = Box::pin(trying).await else {
         return Ok(peer);
