@@ -1,4 +1,5 @@
 //! Checks the directory that a rewind has written.
+use super::{address, follows, ok, pair, put};
 use crate::system::System;
 use std::os::unix::fs::MetadataExt;
 
@@ -31,4 +32,27 @@ pub(super) fn assert_complete(west: &System) {
     assert_eq!(first["acl"]["access"][1]["id"], 1234);
     assert_eq!([&link["target"], &own["branch"]], ["late", "trial"]);
     assert_eq!(entry("/third"), None);
+}
+
+#[test]
+fn a_rewind_names_its_streams_and_exports_the_changes_that_are_left() {
+    let ((east, west), north) = (pair(), System::up());
+    west.steps("repl promote west --force");
+    east.steps("mkdir /early; pin delete mirror/west; gc run --keep 0s; rm /first");
+    east.steps(&format!("profile add north {}", address(&north)));
+    east.steps("repl create stream s /early north:/ --paused --two-way");
+    let rewind = format!("repl rewind east --peer {} --export out -y", address(&west));
+    let ended = east.run(rewind.split(' '));
+    assert_eq!(ended.code, 9, "{ended:?}");
+    let changes = std::fs::read_to_string(east.path("out/changes.jsonl")).expect("exported");
+    assert!(
+        changes.contains("/first") && !changes.contains("/early"),
+        "{changes}"
+    );
+
+    let mut lines = ended.stderr.lines();
+    let advice = lines.find_map(|it| it.split_once("all files stay: dfsctl "));
+    north.steps(advice.expect(&ended.stderr).1);
+    assert_eq!(ok(&north, "repl list -o name"), "");
+    follows(&east, put(&west, "second"));
 }

@@ -10,9 +10,9 @@ use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::options::local_path;
 use dfs_cli::{Exit, ask, figures, quote};
-use dfs_fs::Fs;
+use dfs_fs::{Fs, Stream};
 use dfs_wire::Refusal;
-use dfs_wire::v1::NamedPinKind;
+use dfs_wire::v1::{NamedPinKind, PinId, PinState};
 use export::Export;
 use std::collections::BTreeSet;
 use std::fs::DirBuilder;
@@ -42,6 +42,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     Box::pin(check_security(&own, &peer, last_lsn)).await?;
     let fork = Box::pin(last_common_lsn(call, &own.fs, &peer)).await?;
     Box::pin(note_lost_pins(call, &own.fs, &peer)).await?;
+    Box::pin(warn_of_streams(call, &own.fs)).await?;
     check_new_directory(dir)?;
     Box::pin(warn_of_archives(call, &own.fs, fork)).await?;
     Box::pin(confirm_copy_in_clear(call, &own, &peer)).await?;
@@ -152,6 +153,24 @@ async fn note_lost_pins(call: &Call, own: &Fs, peer: &Peer) -> Outcome {
         let names = names.join(" ");
         call.messages
             .note(&format!("note: a rewind deletes {names}"));
+    }
+    Ok(())
+}
+
+/// The other end of a stream does not notice that this one is gone. It would keep changes for it, and might block writers.
+async fn warn_of_streams(call: &Call, own: &Fs) -> Outcome {
+    let pins = Box::pin(own.pins(NamedPinKind::Stream)).await?.value;
+    let pins = pins.into_iter().filter_map(|report| report.pin);
+    for pin in pins.filter(|it| it.state() == PinState::Active) {
+        let Ok(settings) = Stream::settings_of(&pin) else {
+            continue;
+        };
+        let (id, peer) = (pin.id(), quote::one_line(&settings.peer_profile));
+        let other = PinId::of_stream(&settings.peer_name);
+        call.messages.warning(&format!(
+            "warning: a rewind ends {id}, and its other end in the cluster `{peer}` would keep changes for it\n  \
+             do: after the rewind, run this in that cluster; all files stay: dfsctl pin delete {other}"
+        ));
     }
     Ok(())
 }

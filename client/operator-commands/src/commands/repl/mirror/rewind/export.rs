@@ -143,9 +143,25 @@ impl Export<'_> {
         Ok(met.written)
     }
 
-    /// Writes the events of the main tree. Returns false if they are no longer kept.
+    /// Writes the events of the main tree. Returns false if the oldest ones are no longer kept.
     async fn changes(&self, first_lsn: u64) -> Outcome<bool> {
         let mut changes = Written::create(self.dir.join("changes.jsonl"))?;
+        let is_whole = Box::pin(self.events(first_lsn, &mut changes)).await?;
+        if !is_whole {
+            // The feed also needs the history, which may be shorter than the log. Safe mode keeps its beginning in place.
+            let answers = Box::pin(self.fs.status()).await?.materializers;
+            let floors = answers
+                .iter()
+                .filter_map(|(_, it)| Some(it.as_ref().ok()?.floor_lsn));
+            if let Some(floor_lsn) = floors.max().filter(|it| *it >= first_lsn) {
+                Box::pin(self.events(floor_lsn + 1, &mut changes)).await?;
+            }
+        }
+        changes.end().map(|()| is_whole)
+    }
+
+    /// Returns false if the feed does not have the events from this LSN on.
+    async fn events(&self, first_lsn: u64, changes: &mut Written) -> Outcome<bool> {
         let feed = self.fs.feed(&Address::default(), first_lsn);
         let mut feed = feed.until(self.lsns.end - 1);
         loop {
@@ -153,12 +169,11 @@ impl Export<'_> {
                 Err(refusal) if refusal.code() == Code::Trimmed => return Ok(false),
                 page => page?,
             };
-            let Some(page) = page else { break };
+            let Some(page) = page else { return Ok(true) };
             for event in &page {
                 changes.line(&events::to_json(event))?;
             }
         }
-        changes.end().map(|()| true)
     }
 
     /// Writes the last version of each entry of a tree that these records have changed. A branch leaves out the versions
