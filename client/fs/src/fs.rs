@@ -19,7 +19,7 @@ use crate::ops::policy::KnownPolicies;
 use crate::placing::Placing;
 use crate::replication::Stepping;
 use crate::session::{Session, Succession};
-use crate::uploads::{UploadSession, Uploads};
+use crate::uploads::{Upload, Uploads};
 use crate::when::Consistency;
 
 /// A client of the cluster with its streams, session and budgets. Cloning is cheap, and clones share these. If it is
@@ -38,7 +38,7 @@ pub struct Fs {
     /// Its change is this step of a replication stream.
     pub(crate) stream_step: Option<Arc<Stepping>>,
     /// New extents are stored in this session instead of the client's own.
-    pub(crate) upload_session: Option<Arc<UploadSession>>,
+    pub(crate) upload: Option<Arc<Upload>>,
     /// New entries get default attributes, even if the caller asks for others.
     pub(crate) makes_new: bool,
     /// The modes in its requests are defaults, which nobody chose.
@@ -122,7 +122,7 @@ impl Fs {
             only_session: None,
             operation: None,
             stream_step: None,
-            upload_session: None,
+            upload: None,
             makes_new: false,
             mode_not_chosen: false,
             copies_owners: false,

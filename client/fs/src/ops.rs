@@ -165,6 +165,9 @@ impl Fs {
             if let Some(operation) = &self.operation {
                 operation.note(&committed);
             }
+            if let Some(upload) = &self.upload {
+                upload.note_committed();
+            }
             return Ok(committed);
         }
         let planned = self.ask("a plan", Op::Plan(Box::new(mutate)), |body| match body {

@@ -1,12 +1,14 @@
 //! Gives the uploads of a client that runs for long a new session every hour, because the extents of an open session are never
 //! deleted (FOLD-B10). Changes, locks and held files stay in the client's own session (FOLD-S1).
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use dfs_extents::Extents;
 use dfs_wire::Refusal;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::fs::{Fs, Shared};
@@ -15,16 +17,40 @@ use crate::session::Session;
 
 /// Uploads begin in one session for this time. Each session costs two records, and delays the deletion of its extents.
 const BEGIN_FOR: Duration = Duration::from_secs(3600);
+/// They do so only for this time after an upload was abandoned, because conversions and repairs wait for its extents.
+const BEGIN_AFTER_ABANDONED: Duration = Duration::from_secs(30);
 
 /// A session that only stores extents. Its first extent opens it, and it ends with its lease after it was dropped.
-pub(crate) struct UploadSession {
+struct UploadSession {
     session: Arc<Session>,
     /// Each session has its own placements, because their capabilities name it (FOLD-B20).
     extents: Extents,
+    abandoned: Notify,
+}
+
+/// The use of such a session by one upload.
+pub(crate) struct Upload {
+    session: Arc<UploadSession>,
+    /// It may have stored extents since its last change.
+    is_pending: AtomicBool,
+}
+
+impl Upload {
+    pub(crate) fn note_committed(&self) {
+        self.is_pending.store(false, Ordering::Relaxed);
+    }
+}
+
+impl Drop for Upload {
+    fn drop(&mut self) {
+        if *self.is_pending.get_mut() {
+            self.session.abandoned.notify_one();
+        }
+    }
 }
 
 pub(crate) struct Uploads {
-    newest: Mutex<Newest>,
+    newest: Arc<Mutex<Newest>>,
 }
 
 struct Newest {
@@ -35,10 +61,10 @@ struct Newest {
 
 impl Uploads {
     pub(crate) fn new(now: Instant) -> Uploads {
-        let newest = Mutex::new(Newest {
+        let newest = Arc::new(Mutex::new(Newest {
             session: Weak::new(),
             until: now + BEGIN_FOR,
-        });
+        }));
         Uploads { newest }
     }
 
@@ -53,13 +79,26 @@ impl Uploads {
         let placing = Placing::new(shared.dialog.clone(), shared.session.clone());
         let placing = Arc::new(placing.storing_in(session.clone()));
         let extents = shared.extents.with_placer(placing);
-        let next = Arc::new(UploadSession { session, extents });
+        let next = Arc::new(UploadSession {
+            session,
+            extents,
+            abandoned: Notify::new(),
+        });
         (newest.session, newest.until) = (Arc::downgrade(&next), now + BEGIN_FOR);
         // The session also ends if no further upload begins.
-        let (env, kept) = (shared.env.clone(), next.clone());
+        let (env, kept, newest) = (shared.env.clone(), next.clone(), self.newest.clone());
         shared.env.spawn("uploads", async move {
-            env.sleep(BEGIN_FOR).await;
-            drop(kept);
+            if env
+                .timeout(BEGIN_FOR, kept.abandoned.notified())
+                .await
+                .is_ok()
+            {
+                env.sleep(BEGIN_AFTER_ABANDONED).await;
+                let mut newest = newest.lock();
+                if newest.session.ptr_eq(&Arc::downgrade(&kept)) {
+                    newest.until = env.now();
+                }
+            }
         });
         Some(next)
     }
@@ -84,17 +123,27 @@ impl Fs {
     /// exists, so keep it until the change that names them is answered. Operations that both store and commit, such as
     /// [`Fs::write`], call this themselves. Without it, extents are stored in the client's own session.
     pub fn for_upload(mut self) -> Fs {
-        if self.upload_session.is_none() {
-            self.upload_session = self.shared.uploads.current(&self.shared);
+        if self.upload.is_none() {
+            let (session, is_pending) = (
+                self.shared.uploads.current(&self.shared),
+                AtomicBool::new(false),
+            );
+            self.upload = session.map(|session| {
+                Arc::new(Upload {
+                    session,
+                    is_pending,
+                })
+            });
         }
         self
     }
 
     /// Returns the part of the client that stores new extents.
     pub(crate) fn storing(&self) -> &Extents {
-        match &self.upload_session {
-            Some(upload) => &upload.extents,
-            None => &self.shared.extents,
-        }
+        let Some(upload) = &self.upload else {
+            return &self.shared.extents;
+        };
+        upload.is_pending.store(true, Ordering::Relaxed);
+        &upload.session.extents
     }
 }

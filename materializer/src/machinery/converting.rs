@@ -185,7 +185,7 @@ impl Converting {
         }
         if !is_ready {
             self.progress.waits_for =
-                "uploads into the same groups of log units, usually 20 seconds".into();
+                "uploads into the same groups of log units, usually 20 seconds, and at most an hour".into();
         }
         Ok(is_ready)
     }

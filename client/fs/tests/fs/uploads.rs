@@ -64,3 +64,22 @@ async fn a_client_that_will_run_for_long_stores_nothing_in_its_own_session() {
     fs.close().await.unwrap();
     assert!(cluster.state.lock().slots.open.is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_session_of_an_abandoned_upload_ends_soon() {
+    let cluster = Cluster::new();
+    let (fs, minute) = (cluster.fs().await, HOUR / 60);
+    fs.will_run_for_long();
+    let first = upload(&cluster, &fs, Duration::ZERO).await;
+    fs.env().sleep(minute).await;
+    assert_eq!(upload(&cluster, &fs, Duration::ZERO).await, first);
+
+    let nowhere = Address::new("/f/below").unwrap();
+    let source = stream::iter([Ok(Part::Bytes(vec![7; 100_000].into()))]);
+    let refused = fs.write(&nowhere, source.boxed(), WriteOptions::default());
+    refused.await.unwrap_err();
+    // An upload that has begun keeps the session.
+    assert_eq!(upload(&cluster, &fs, minute).await, first);
+    assert_eq!(renewed(&cluster, &fs).await, 1);
+    assert!(upload(&cluster, &fs, Duration::ZERO).await > first);
+}
