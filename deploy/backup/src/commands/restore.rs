@@ -436,6 +436,13 @@ fn notes(args: &Args, restored: &Restored, security: v1::Security) -> Vec<String
             "too few units: the setting replication is now {copies}"
         ));
     }
+    if !restored.outline.weaker.is_empty() {
+        notes.push(
+            "too few units: appends and the policies of directories still ask for the former redundancy, so such writes may \
+             fail until you add units"
+                .to_owned(),
+        );
+    }
     if !restored.lost.is_empty() {
         let extents = figures::count(restored.lost.len() as u64, "extent", "extents");
         notes.push(format!(
