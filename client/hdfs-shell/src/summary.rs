@@ -91,7 +91,7 @@ pub(super) async fn df(call: &Call, mut words: Words) -> ShellResult {
 }
 
 async fn space_of_cluster(fs: &Fs, name: String, for_people: bool) -> ShellResult<[String; 5]> {
-    let status = fs.status().await;
+    let status = fs.quick_status().await;
     let status = status.map_err(|refusal| complaint("/", &refusal))?;
     let answers = status.units.iter();
     let answers = answers.filter(|(unit, _)| unit.state() != UnitState::Dead);

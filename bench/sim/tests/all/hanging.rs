@@ -134,10 +134,12 @@ fn the_free_space_is_known_soon_while_members_hang() {
         });
         assert!(time.await < PAUSE_MAX / 4);
         let time = time_of(&fs, async {
-            let all = fs.status().await.unwrap().materializers;
+            let all = fs.quick_status().await.unwrap().materializers;
             assert_eq!(all.iter().filter(|it| it.1.is_err()).count(), 1);
         });
         assert!(time.await < PAUSE_MAX / 4);
+        // A promotion or a pause must hear a member that is only cut off from the sequencer.
+        assert!(time_of(&fs, fs.status()).await >= fs.config().attempt_timeout);
     });
 }
 

@@ -88,7 +88,7 @@ impl Statuses {
         let known = self.0.get(&place.profile);
         if !known.is_some_and(|status| units.keys().all(|id| has(status, id))) {
             self.0
-                .insert(place.profile.clone(), place.fs.status().await?);
+                .insert(place.profile.clone(), place.fs.quick_status().await?);
         }
         Ok(&self.0[&place.profile])
     }

@@ -66,7 +66,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     if args.contents {
         return contents::run(call, args.block_size).await;
     }
-    let status = call.connections.cluster().await?.fs.status().await;
+    let status = call.connections.cluster().await?.fs.quick_status().await;
     let status = status.map_err(Failure::from)?;
     let lsn = status.sequencer.next_lsn.saturating_sub(1);
     let mut list = call.output.list("RoomList", columns());

@@ -135,7 +135,7 @@ async fn of_cluster(call: &Call) -> Outcome {
         value(Setting::RetentionMib),
     );
     let space = space_if_known(&fs).await?;
-    let status = Box::pin(fs.status()).await?;
+    let status = Box::pin(fs.quick_status()).await?;
     let answers = status
         .materializers
         .iter()

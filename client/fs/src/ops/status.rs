@@ -22,18 +22,37 @@ pub struct Status {
 }
 
 impl Fs {
-    /// Asks all roles at the same time. Waits for each no longer than one attempt, and hardly for those that are away.
+    /// Asks all roles at the same time. Waits for each no longer than one attempt.
     pub async fn status(&self) -> Result<Status, Refusal> {
+        self.ask_members(self.sequencer_status().await?, self.patience())
+            .await
+    }
+
+    /// Does the same, but hardly waits for members that are listed as away. These may still run, so use it only to show figures.
+    pub async fn quick_status(&self) -> Result<Status, Refusal> {
         let sequencer = self.sequencer_status().await?;
-        let (listed, members) = (&sequencer, sequencer.members.clone().unwrap_or_default());
+        let if_away = self.patience_if_away(&sequencer);
+        self.ask_members(sequencer, if_away).await
+    }
+
+    async fn ask_members(
+        &self,
+        sequencer: v1::SequencerStatusAnswer,
+        if_away: Duration,
+    ) -> Result<Status, Refusal> {
+        let members = sequencer.members.clone().unwrap_or_default();
         let units = members.units.into_iter().map(|unit| async move {
-            let status = self.unit_status(listed, &unit).await;
+            let status = self.unit_status(&unit, if_away).await;
             (unit, status)
         });
         let materializers = members.members.into_iter();
         let materializers = materializers.filter(|member| member.is_materializer());
         let materializers = materializers.map(|member| async move {
-            let limit = self.patience_with(listed, !member.gone);
+            let limit = if member.gone {
+                if_away
+            } else {
+                self.patience()
+            };
             let status = self.materializer_status_within(&member, limit).await;
             (member, status)
         });
@@ -45,14 +64,14 @@ impl Fs {
         })
     }
 
-    /// Returns only the units of [`Fs::status`]. No materializer is asked.
+    /// Returns only the units of [`Fs::quick_status`]. No materializer is asked.
     pub async fn status_of_units(
         &self,
     ) -> Result<Vec<Result<v1::UnitStatusAnswer, Refusal>>, Refusal> {
         let sequencer = self.sequencer_status().await?;
         let mut asked = Vec::new();
         for unit in sequencer.members.iter().flat_map(|it| &it.units) {
-            asked.push(self.unit_status(&sequencer, unit));
+            asked.push(self.unit_status(unit, self.patience_if_away(&sequencer)));
         }
         Ok(join_all(asked).await)
     }
@@ -108,8 +127,8 @@ impl Fs {
 
     async fn unit_status(
         &self,
-        listed: &v1::SequencerStatusAnswer,
         unit: &v1::UnitRef,
+        if_away: Duration,
     ) -> Result<v1::UnitStatusAnswer, Refusal> {
         let connector = &self.shared.dialog.connector;
         let request = v1::UnitStatusRequest {
@@ -122,7 +141,7 @@ impl Fs {
                 .status(request)
                 .await
         };
-        let limit = self.patience_with(listed, unit.live);
+        let limit = if unit.live { self.patience() } else { if_away };
         self.within(limit, "a unit", asked).await
     }
 
@@ -168,9 +187,9 @@ impl Fs {
         answered.unwrap_or_else(|_| Err(silent(who)))
     }
 
-    /// Returns the time for a member of this list. Only a leader that has heard all members knows which are away.
-    fn patience_with(&self, listed: &v1::SequencerStatusAnswer, is_live: bool) -> Duration {
-        match is_live || !listed.is_of_leader() || listed.awaits_members {
+    /// Returns the time for a member that this list calls away. Only a leader that has heard all members knows that.
+    fn patience_if_away(&self, listed: &v1::SequencerStatusAnswer) -> Duration {
+        match !listed.is_of_leader() || listed.awaits_members {
             true => self.patience(),
             false => self.patience().min(AWAY_ANSWERS_WITHIN),
         }

@@ -10,7 +10,7 @@ type Use = (&'static str, u64, &'static str);
 
 pub(super) async fn run(call: &Call, block_size: Option<u64>) -> Outcome {
     let fs = call.connections.cluster().await?.fs;
-    let status = fs.status().await.map_err(Failure::from)?;
+    let status = fs.quick_status().await.map_err(Failure::from)?;
     let answers = status
         .units
         .iter()
