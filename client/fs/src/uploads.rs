@@ -70,8 +70,8 @@ impl Uploads {
 
     /// Returns the session for an upload that begins now. `None`: the client's own.
     fn current(&self, shared: &Shared) -> Option<Arc<UploadSession>> {
-        let now = shared.env.now();
         let mut newest = self.newest.lock();
+        let now = shared.env.now(); // under the lock, because a task may end the period
         if now < newest.until {
             return newest.session.upgrade();
         }

@@ -271,7 +271,7 @@ async fn recover(call: &Call, stream: &mut Stream, mut refusal: Refusal) -> Outc
 /// A copy of a cluster deletes only its own.
 pub(super) async fn delete(call: &Call, name: &str, profile: Option<&str>) -> Outcome {
     let (fs, id) = (pins::client(call).await?, PinId::of_stream(name));
-    let pin = Box::pin(fs.pin(&id)).await?.value.pin.unwrap_or_default();
+    let pin = Stream::pin_in(&fs, name).await?;
     let mut own = match Stream::settings_of(&pin) {
         // An earlier deletion was interrupted, so the other end is no longer known.
         Err(refusal) if refusal.code() == Code::State => None,

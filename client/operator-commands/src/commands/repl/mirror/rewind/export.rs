@@ -94,8 +94,8 @@ impl Export<'_> {
         if !(Box::pin(self.changes(kept.start)).await? && is_whole) {
             self.call.exit.add(Exit::Partial);
             self.call.messages.note(
-                "this cluster lacks the oldest of these records, so the export lists only the later changes; it still has the last \
-                 version of each changed file",
+                "this cluster lacks the oldest of these records or their history, so the export lists only the changes that are still \
+                 kept; it has the last version of each changed file",
             );
         }
         let mut met = Met {
@@ -146,30 +146,26 @@ impl Export<'_> {
     /// Writes the events of the main tree. Returns false if the oldest ones are no longer kept.
     async fn changes(&self, first_lsn: u64) -> Outcome<bool> {
         let mut changes = Written::create(self.dir.join("changes.jsonl"))?;
-        let is_whole = Box::pin(self.events(first_lsn, &mut changes)).await?;
-        if !is_whole {
-            // The feed also needs the history, which may be shorter than the log. Safe mode keeps its beginning in place.
-            let answers = Box::pin(self.fs.status()).await?.materializers;
-            let floors = answers
-                .iter()
-                .filter_map(|(_, it)| Some(it.as_ref().ok()?.floor_lsn));
-            if let Some(floor_lsn) = floors.max().filter(|it| *it >= first_lsn) {
-                Box::pin(self.events(floor_lsn + 1, &mut changes)).await?;
-            }
+        // The history may be shorter than the log. Safe mode keeps its beginning in place.
+        let floor_lsn = Box::pin(self.events(first_lsn, &mut changes)).await?;
+        if let Some(floor_lsn) = floor_lsn.filter(|it| *it >= first_lsn) {
+            Box::pin(self.events(floor_lsn + 1, &mut changes)).await?;
         }
-        changes.end().map(|()| is_whole)
+        changes.end().map(|()| floor_lsn.is_none())
     }
 
-    /// Returns false if the feed does not have the events from this LSN on.
-    async fn events(&self, first_lsn: u64, changes: &mut Written) -> Outcome<bool> {
+    /// Writes the events from this LSN on. If they are no longer kept, returns the LSN at which the history begins.
+    async fn events(&self, first_lsn: u64, changes: &mut Written) -> Outcome<Option<u64>> {
         let feed = self.fs.feed(&Address::default(), first_lsn);
         let mut feed = feed.until(self.lsns.end - 1);
         loop {
             let page = match feed.next_page().await {
-                Err(refusal) if refusal.code() == Code::Trimmed => return Ok(false),
+                Err(refusal) if refusal.code() == Code::Trimmed => {
+                    return Ok(Some(refusal.get().lsn));
+                }
                 page => page?,
             };
-            let Some(page) = page else { return Ok(true) };
+            let Some(page) = page else { return Ok(None) };
             for event in &page {
                 changes.line(&events::to_json(event))?;
             }
