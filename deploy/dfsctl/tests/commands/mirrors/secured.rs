@@ -170,7 +170,7 @@ fn a_stream_does_not_seem_deleted_to_a_user_who_cannot_see_it() {
         ok(&target, &format!("role set rep {role}"));
         let said = source.refused(5, ["repl", "resume", "s"]);
         assert!(
-            said.contains("dfsctl role set") && !said.contains("repl delete"),
+            said.contains("role `administer`") && !said.contains("repl delete"),
             "{said}"
         );
     }
