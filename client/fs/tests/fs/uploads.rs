@@ -78,7 +78,7 @@ async fn the_session_of_an_abandoned_upload_ends_soon() {
     let source = stream::iter([Ok(Part::Bytes(vec![7; 100_000].into()))]);
     let refused = fs.write(&nowhere, source.boxed(), WriteOptions::default());
     refused.await.unwrap_err();
-    // The session stays open for an upload that has begun.
+    // A running upload keeps its session open.
     assert_eq!(upload(&cluster, &fs, minute).await, first);
     assert_eq!(renewed(&cluster, &fs).await, 1);
     assert!(upload(&cluster, &fs, Duration::ZERO).await > first);

@@ -40,7 +40,13 @@ fn a_rewind_names_its_streams_and_exports_the_changes_that_are_left() {
     west.steps("repl promote west --force");
     east.steps("mkdir /early; pin delete mirror/west; gc run --keep 0s; rm /first");
     east.steps(&format!("profile add north {}", address(&north)));
-    east.steps("repl create stream s /early north:/ --paused --two-way");
+    north.steps("mkdir /s /again");
+    east.steps("repl create stream s /early north:/s --paused --two-way");
+    // The promoted cluster has taken this stream over, so its other end must stay.
+    let create = "mkdir /again; repl create stream again /again north:/again --paused";
+    east.steps(create);
+    north.steps("pin delete stream/again");
+    west.steps(&format!("profile add north {}; {create}", address(&north)));
     let rewind = format!("repl rewind east --peer {} --export out -y", address(&west));
     let ended = east.run(rewind.split(' '));
     assert_eq!(ended.code, 9, "{ended:?}");
@@ -50,9 +56,15 @@ fn a_rewind_names_its_streams_and_exports_the_changes_that_are_left() {
         "{changes}"
     );
 
-    let mut lines = ended.stderr.lines();
-    let advice = lines.find_map(|it| it.split_once("all files stay: dfsctl "));
-    north.steps(advice.expect(&ended.stderr).1);
-    assert_eq!(ok(&north, "repl list -o name"), "");
+    for line in ended.stderr.lines() {
+        if let Some((_, advice)) = line.split_once("all files stay: dfsctl ") {
+            north.steps(advice);
+        }
+    }
+    let left = ok(&north, "repl list -o name");
+    assert!(
+        left.lines().count() == 1 && left.contains("again"),
+        "{left}"
+    );
     follows(&east, put(&west, "second"));
 }
