@@ -39,21 +39,11 @@ pub(crate) struct Args {
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let is_named = args.dir.is_some();
     let directory = DevDirectory::new(args.dir)?;
-    let server = server(call, &directory).await?;
-    let is_served = server != Server::Nobody;
-    if let Err(other) = Name::of(call).check_meant(&directory, "down")
-        && is_served
-        && !is_named
-    {
-        // If another system answers, its directory is known.
-        refuse_another(call, &other.what).await?;
-        return Err(other);
-    }
-    if !is_served {
-        if !is_named {
-            let what = format!("no system runs in {}", directory.path().display());
-            refuse_another(call, &what).await?;
-        }
+    let server = match is_named {
+        true => server(call, &directory).await?,
+        false => meant_server(call, &directory).await?,
+    };
+    if server == Server::Nobody {
         return tell(call, &directory, "does not run", None);
     }
     let Server::Process(process) = server else {
@@ -101,6 +91,28 @@ async fn stop(call: &Call, directory: &DevDirectory, process: Pid, within: Durat
             Err(Failure::new(Exit::TimedOut, what, why, advice))
         }
     }
+}
+
+/// Finds the process of the default directory. Fails if the profile refers to a system in another one.
+async fn meant_server(call: &Call, directory: &DevDirectory) -> Outcome<Server> {
+    let mut found = server(call, directory).await?;
+    if found == Server::Nobody {
+        let what = format!("no system runs in {}", directory.path().display());
+        let Err(refusal) = refuse_another(call, &what).await else {
+            return Ok(found);
+        };
+        // The system that has answered may be this one, if it has just started.
+        found = server(call, directory).await?;
+        if found == Server::Nobody {
+            return Err(refusal);
+        }
+    }
+    if let Err(other) = Name::of(call).check_meant(directory, "down") {
+        // If another system answers, its directory is known.
+        refuse_another(call, &other.what).await?;
+        return Err(other);
+    }
+    Ok(found)
 }
 
 /// Finds the process to stop. If it is starting or ending at this moment, it is unknown for a short time.

@@ -115,6 +115,8 @@ impl Name {
         }
         let asked = listed.map_or_else(|| known.clone(), Running::profile);
         let why = match answering(&call.env, &asked).await {
+            // Another command has started this system in the meantime.
+            _ if listed.is_some() && directory.is_served()? => return Ok(()),
             Answering::Cluster { address, directory } => {
                 let place = match directory.as_str() {
                     "" => String::new(),

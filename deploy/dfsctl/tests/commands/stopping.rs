@@ -1,6 +1,7 @@
 //! Tests that `dev down` ends the process that serves its directory, at any time, and no other process.
 use crate::nodes::{Serving, first, serve};
-use crate::system::System;
+use crate::system::{Ended, Paused, System, until};
+use std::net::TcpListener;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -89,4 +90,33 @@ fn a_start_that_was_stopped_is_told() {
     let output = String::from_utf8_lossy(&ended.stderr).into_owned();
     assert_eq!(ended.status.code(), Some(11), "{output}");
     assert!(output.contains("stopped during its start"), "{output}");
+}
+
+/// Runs a command that finds the system stopped. The system starts while the command asks who has its address.
+fn overtaken_by_a_start(words: [&str; 2]) -> Ended {
+    let system = System::new();
+    let started = system.start("");
+    system.ok(["dev", "down"]);
+    let listener = TcpListener::bind(started["address"].as_str().expect("an address"));
+    let listener = listener.expect("the port is free");
+    listener.set_nonblocking(true).expect("set");
+    let mut command = system.command(words);
+    let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    let child = command.spawn().expect("it runs");
+    let question = until("asked", || listener.accept().ok());
+    let paused = Paused::new(child.id());
+    drop((question, listener));
+    system.ok(["dev", "up"]);
+    drop(paused);
+    Ended::of(child.wait_with_output().expect("it ends"))
+}
+
+#[test]
+fn a_system_that_has_just_started_is_not_taken_for_another() {
+    for (words, told) in [(["dev", "down"], "is stopped"), (["dev", "up"], "is ready")] {
+        let ended = overtaken_by_a_start(words);
+        assert_eq!(ended.code, 0, "{}", ended.stderr);
+        let output = String::from_utf8_lossy(&ended.stdout);
+        assert!(output.contains(told), "{output}");
+    }
 }
