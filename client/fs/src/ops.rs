@@ -161,12 +161,10 @@ impl Fs {
         }
         if !self.dry_run {
             let answered = self.mutate_stored(what, mutate).await;
+            self.note_upload(answered.is_ok());
             let committed = answered.map_err(older_build::advise_upgrade)?;
             if let Some(operation) = &self.operation {
                 operation.note(&committed);
-            }
-            if let Some(upload) = &self.upload {
-                upload.note_committed();
             }
             return Ok(committed);
         }

@@ -33,12 +33,8 @@ pub(crate) struct Upload {
     session: Arc<UploadSession>,
     /// It may have stored extents since its last change.
     is_pending: AtomicBool,
-}
-
-impl Upload {
-    pub(crate) fn note_committed(&self) {
-        self.is_pending.store(false, Ordering::Relaxed);
-    }
+    /// It may have stored extents at any time.
+    has_stored: AtomicBool,
 }
 
 impl Drop for Upload {
@@ -124,14 +120,12 @@ impl Fs {
     /// [`Fs::write`], call this themselves. Without it, extents are stored in the client's own session.
     pub fn for_upload(mut self) -> Fs {
         if self.upload.is_none() {
-            let (session, is_pending) = (
-                self.shared.uploads.current(&self.shared),
-                AtomicBool::new(false),
-            );
+            let session = self.shared.uploads.current(&self.shared);
             self.upload = session.map(|session| {
                 Arc::new(Upload {
                     session,
-                    is_pending,
+                    is_pending: AtomicBool::new(false),
+                    has_stored: AtomicBool::new(false),
                 })
             });
         }
@@ -144,6 +138,17 @@ impl Fs {
             return &self.shared.extents;
         };
         upload.is_pending.store(true, Ordering::Relaxed);
+        upload.has_stored.store(true, Ordering::Relaxed);
         &upload.session.extents
+    }
+
+    /// Notes how a part of an upload has ended. A failed part may have abandoned extents, even if other parts succeed.
+    pub(crate) fn note_upload(&self, has_succeeded: bool) {
+        let Some(upload) = &self.upload else { return };
+        if has_succeeded {
+            upload.is_pending.store(false, Ordering::Relaxed);
+        } else if upload.has_stored.load(Ordering::Relaxed) {
+            upload.session.abandoned.notify_one();
+        }
     }
 }

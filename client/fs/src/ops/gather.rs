@@ -20,6 +20,7 @@ impl Fs {
     /// Replaces the last short extents of a file by one extent. Readers and other writers see no difference.
     pub(super) async fn gather(&self, at: &Address) {
         if let Err(refusal) = self.gather_last(at).await {
+            self.note_upload(false);
             // A later append tries again. Released builds refuse splices.
             tracing::debug!(%refusal, "the short extents of a file were not joined");
         }

@@ -194,6 +194,7 @@ impl Stream {
             Box::pin(complete(version, &saver, to)).await
         };
         let continued = Box::pin(continuing).await;
+        saver.fs.note_upload(continued.is_ok());
         match continued {
             Err(refusal) if !hinders_any_write(&refusal) => {
                 tracing::info!(%refusal, "a stream begins an interrupted write again");

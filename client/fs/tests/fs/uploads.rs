@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dfs_fs::{Address, Fs, Part, WriteOptions};
+use dfs_fs::{Address, AppendOptions, Fs, Part, WriteOptions};
 use futures::stream::{self, StreamExt};
 
 use crate::fake::{Cluster, LEASE_US};
@@ -81,5 +81,21 @@ async fn the_session_of_an_abandoned_upload_ends_soon() {
     // A running upload keeps its session open.
     assert_eq!(upload(&cluster, &fs, minute).await, first);
     assert_eq!(renewed(&cluster, &fs).await, 1);
+    assert!(upload(&cluster, &fs, Duration::ZERO).await > first);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_later_success_of_an_upload_does_not_hide_its_failed_part() {
+    let cluster = Cluster::new();
+    let fs = cluster.fs().await;
+    fs.will_run_for_long();
+    let parts = fs.clone().for_upload();
+    let nowhere = Address::new("/missing/below").unwrap();
+    let source = stream::iter([Ok(Part::Bytes(vec![7; 100_000].into()))]);
+    let refused = parts.append(&nowhere, source.boxed(), AppendOptions::default());
+    refused.await.unwrap_err();
+    let first = upload(&cluster, &parts, Duration::ZERO).await;
+    drop(parts);
+    fs.env().sleep(HOUR / 60).await;
     assert!(upload(&cluster, &fs, Duration::ZERO).await > first);
 }
