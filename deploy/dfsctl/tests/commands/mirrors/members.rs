@@ -164,18 +164,29 @@ fn a_mirror_shows_the_digest_the_leases_and_the_future_of_its_source() {
             (ended.code == 2 && ended.stderr.contains("in the future")).then_some(())
         });
     }
-    // This has not arrived yet, but is not in the future. The first record may answer a request that was under way.
+    let mut rounds = 0..;
+    until("did a read wait for its moment", || {
+        waits_for_moment(&source, &mirror, rounds.next()?).then_some(())
+    });
+}
+
+/// Reads a moment that is not in the future. Returns false if it had already arrived, so that the read did not wait.
+fn waits_for_moment(source: &System, mirror: &System, round: u32) -> bool {
     let paused = mirror.paused();
-    let last = lsn(&source.steps("mkdir /early; mkdir /late"));
+    // The first record may answer a request that was under way.
+    let last = lsn(&source.steps(&format!("mkdir /early{round}; mkdir /late{round}")));
     let silent_source = source.paused();
-    let mut stat = mirror.command(["stat", &format!("/late@{last}"), "--timeout", "60s"]);
+    let mut stat = mirror.command(["stat", &format!("/late{round}@{last}"), "--timeout", "60s"]);
     let stat = stat.stdout(Stdio::null()).stderr(Stdio::piped()).spawn();
+    let mut stat = stat.expect("it runs");
     drop(paused);
     // The command must not call the moment the future while the source is silent.
     dfs_env::hold_thread(Duration::from_secs(2));
+    let has_waited = stat.try_wait().expect("it is a child").is_none();
     drop(silent_source);
-    let ended = Ended::of(stat.expect("it runs").wait_with_output().expect("it ends"));
+    let ended = Ended::of(stat.wait_with_output().expect("it ends"));
     assert_eq!(ended.code, 0, "{ended:?}");
+    has_waited
 }
 
 #[test]
