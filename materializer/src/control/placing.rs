@@ -458,6 +458,7 @@ fn too_few(units: &Units<'_>, rule: &v1::Redundancy, needs: Needs, required: u32
     }
     let what = match rule.rule {
         Some(Rule::Rs(_)) => format!("no place for {} shards ({})", needs.units, rule.name()),
+        _ if needs.units == 1 => "no place for 1 copy".to_owned(),
         _ => format!("no place for {} copies", needs.units),
     };
     let (code, advice) = match (full, rule.rule) {

@@ -73,8 +73,9 @@ fn problem(report: &v1::PinReport, archives: &[v1::ArchiveReport]) -> Option<Pro
         .max(report.budget_bytes)
         .div_ceil(1 << 20)
         * 2;
+    let first = first_step(pin);
     let raise = format!(
-        "start its program; if that needs more time and the disks have space: dfsctl pin set {id} --budget {more_mib}MiB"
+        "{first}; if that needs more time and the disks have space: dfsctl pin set {id} --budget {more_mib}MiB"
     );
     if pin.blocks_writers {
         let what =
@@ -120,9 +121,29 @@ fn problem(report: &v1::PinReport, archives: &[v1::ArchiveReport]) -> Option<Pro
     }
     report.lags().then(|| {
         let lag = figures::span(Duration::from_micros(report.lag_us));
-        let act = format!("start its program; if it is no longer needed: dfsctl pin delete {id}");
+        let act = format!("{first}; if it is no longer needed: dfsctl pin delete {id}");
         Problem::of(format!("{id} is {lag} behind")).act(act)
     })
+}
+
+/// Says how the reader of a pin can catch up. A stream has no program of its own: the primary of its source runs it.
+fn first_step(pin: &v1::NamedPin) -> String {
+    let is_stream = pin.kind() == v1::NamedPinKind::Stream;
+    match Stream::settings_of(pin).ok().filter(|_| is_stream) {
+        None => "start its program".to_owned(),
+        Some(settings) if settings.is_target => format!(
+            "in its source, the cluster `{}`, see whether it is paused or fails: dfsctl repl get {}",
+            quote::one_line(&settings.peer_profile),
+            quote::for_shell(settings.peer_name.as_bytes())
+        ),
+        Some(settings) if settings.runner == 0 => {
+            format!(
+                "it is paused, so resume it: dfsctl repl resume {}",
+                pin.name
+            )
+        }
+        Some(_) => format!("see why it is behind: dfsctl repl get {}", pin.name),
+    }
 }
 
 /// A source cannot tell a mirror that is away from one that was promoted.
@@ -188,6 +209,35 @@ mod tests {
         );
         assert!(problem.what.ends_with(&end), "{problem:?}");
         assert!(!problem.stops && problem.act.ends_with("dfsctl pin delete snapshot/a"));
+    }
+
+    #[test]
+    fn a_stream_that_blocks_writers_is_not_called_a_program() {
+        let advice = |is_target, runner| {
+            let settings = v1::StreamSettings {
+                is_target,
+                runner,
+                peer_name: "out".into(),
+                peer_profile: "east".into(),
+                ..Default::default()
+            };
+            let pin = v1::NamedPin {
+                kind: v1::NamedPinKind::Stream as i32,
+                name: "own".into(),
+                settings: prost::Message::encode_to_vec(&settings).into(),
+                blocks_writers: true,
+                ..Default::default()
+            };
+            let report = v1::PinReport {
+                pin: Some(pin),
+                ..Default::default()
+            };
+            problem(&report, &[]).unwrap().act
+        };
+        assert!(advice(false, 0).contains("dfsctl repl resume own;"));
+        assert!(advice(false, 7).contains("dfsctl repl get own;"));
+        let of_target = advice(true, 0);
+        assert!(of_target.contains("`east`") && of_target.contains("dfsctl repl get out;"));
     }
 
     #[test]

@@ -108,7 +108,9 @@ async fn compare(call: &Call, source: &Peer, own: &Fs, args: &Args) -> Outcome<V
     samples.sort_by_key(|sample| sample.lsn);
     samples.dedup();
     for theirs in &samples {
-        let ours = own.digest(Some(theirs.lsn)).await?.digest;
+        let ours = own.digest(Some(theirs.lsn)).await;
+        let what = || format!("cannot compare the digests at lsn {}", theirs.lsn);
+        let ours = ours.map_err(|it| it.naming(what()))?.digest;
         if ours != theirs.digest {
             let what = format!(
                 "the mirror {} differs from its source at lsn {}",
