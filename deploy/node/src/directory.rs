@@ -16,11 +16,15 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 pub(crate) const IDENTITY: &str = "IDENTITY";
 const FORMAT: u32 = 1;
 /// The format after the first start with a master key. Builds that cannot decrypt refuse it.
 const ENCRYPTED_FORMAT: u32 = 2;
+/// Another command releases its shared lock sooner than this, even on a busy machine.
+const CHECKED_WITHIN: Duration = Duration::from_secs(5);
+const LOCK_EVERY: Duration = Duration::from_millis(10);
 const RESTORE_IDENTITY: &str = "Restore the file from a backup, or start with another, empty directory; the data is not changed";
 
 /// The permanent identity of a process. It is stored outside of its roles' directories.
@@ -73,7 +77,7 @@ impl Directory {
         let lock = if env.is_simulated() {
             None
         } else {
-            Some(take_lock(&root)?)
+            Some(take_lock(env, &root).await?)
         };
         if !env.is_simulated() && !config.cluster.awaits_restore {
             check_finished(&root).context("cannot use the data directory")?;
@@ -299,12 +303,22 @@ pub(crate) async fn make_identity(env: &Env, disk: &dyn Disk, cluster_id: &[u8])
 }
 
 /// Takes an flock on DIR/LOCK. The kernel releases it when the process ends for any reason.
-fn take_lock(root: &Path) -> anyhow::Result<File> {
+async fn take_lock(env: &Env, root: &Path) -> anyhow::Result<File> {
     let path = root.join(LOCK);
     let file = File::options().create(true).append(true).open(&path)?;
-    flock(&file, FlockOperation::NonBlockingLockExclusive)
-        .with_context(|| format!("another process uses {}", root.display()))?;
-    Ok(file)
+    let until = env.now() + CHECKED_WITHIN;
+    loop {
+        let Err(error) = flock(&file, FlockOperation::NonBlockingLockExclusive) else {
+            return Ok(file);
+        };
+        // A command that checks whether a process runs here holds a shared lock for a moment.
+        let is_check = flock(&file, FlockOperation::NonBlockingLockShared).is_ok();
+        if !is_check || env.now() >= until {
+            return Err(error).with_context(|| format!("another process uses {}", root.display()));
+        }
+        flock(&file, FlockOperation::Unlock)?;
+        env.sleep(LOCK_EVERY).await;
+    }
 }
 
 /// Returns whether a process has started with a master key in this data directory. Returns false if its identity is

@@ -123,6 +123,10 @@ impl DevDirectory {
 
     /// Takes the lock. `None` if another process serves the directory.
     pub(crate) fn lock(&self) -> Outcome<Option<Lock>> {
+        self.lock_with(File::try_lock)
+    }
+
+    fn lock_with(&self, take: fn(&File) -> Result<(), TryLockError>) -> Outcome<Option<Lock>> {
         let path = self.lock_path();
         let failed = |e: &io::Error| Failure::local("lock", &path, e);
         dfs_env::make_private_directory(&self.path)
@@ -135,7 +139,7 @@ impl DevDirectory {
             .truncate(false)
             .open(&path);
         let file = file.map_err(|e| failed(&e))?;
-        match file.try_lock() {
+        match take(&file) {
             Ok(()) => Ok(Some(Lock { _file: file })),
             Err(TryLockError::WouldBlock) => Ok(None),
             Err(TryLockError::Error(e)) => Err(failed(&e)),
@@ -156,7 +160,8 @@ impl DevDirectory {
         if !self.lock_path().exists() {
             return Ok(false);
         }
-        Ok(self.lock()?.is_none())
+        // The lock is shared, so that neither another command nor a start takes this check for a running process.
+        Ok(self.lock_with(File::try_lock_shared)?.is_none())
     }
 
     /// Returns what the last process wrote; `None` before the first one.

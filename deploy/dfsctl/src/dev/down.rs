@@ -98,13 +98,11 @@ async fn meant_server(call: &Call, directory: &DevDirectory) -> Outcome<Server> 
     let mut found = server(call, directory).await?;
     if found == Server::Nobody {
         let what = format!("no system runs in {}", directory.path().display());
-        let Err(refusal) = refuse_another(call, &what).await else {
-            return Ok(found);
-        };
-        // The system that has answered may be this one, if it has just started.
+        let checked = refuse_another(call, &what).await;
+        // The answer may have come from this system, if it has just started.
         found = server(call, directory).await?;
         if found == Server::Nobody {
-            return Err(refusal);
+            return checked.map(|()| found);
         }
     }
     if let Err(other) = Name::of(call).check_meant(directory, "down") {

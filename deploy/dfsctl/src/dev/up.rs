@@ -99,18 +99,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome<End> {
     let numbers = args.place.numbers(&directory)?;
     let retention = Retention::of(args.place.retention, &directory)?;
     if directory.is_served()? {
-        let running = use_running(call, &directory).await?;
-        if let Some(retention) = retention {
-            Box::pin(retention.check_running(call, &directory)).await?;
-        }
-        tell(call, &directory, &running, "runs already")?;
-        let name = Name::of_running(call, &running)?;
-        args.place.note_unused_retention(call, &directory, &name)?;
-        if args.place.key_file.is_some() {
-            let note = "--key-file only counts at a start: see dfsctl encrypt status";
-            call.messages.note(note);
-        }
-        return Ok(End::Done);
+        return Box::pin(tell_running(call, &directory, &args.place, retention)).await;
     }
     if let Some(retention) = retention {
         // A refusal after the start would keep the effects of other flags.
@@ -118,6 +107,10 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome<End> {
     }
     let name = Name::of_directory(call, &directory)?;
     name.check(call, &directory).await?;
+    // Another command may have started it during that check.
+    if directory.is_served()? {
+        return Box::pin(tell_running(call, &directory, &args.place, retention)).await;
+    }
     args.place.note_unused_retention(call, &directory, &name)?;
     if call.options.dry_run {
         call.messages.note(&format!(
@@ -146,6 +139,26 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome<End> {
     tell(call, &directory, &running, "is ready")?;
     tell_original(call, original);
     present::serve(call, &directory, nodes, &mut signals).await
+}
+
+async fn tell_running(
+    call: &Call,
+    directory: &DevDirectory,
+    place: &Place,
+    retention: Option<Retention>,
+) -> Outcome<End> {
+    let running = use_running(call, directory).await?;
+    if let Some(retention) = retention {
+        Box::pin(retention.check_running(call, directory)).await?;
+    }
+    tell(call, directory, &running, "runs already")?;
+    let name = Name::of_running(call, &running)?;
+    place.note_unused_retention(call, directory, &name)?;
+    if place.key_file.is_some() {
+        let note = "--key-file only counts at a start: see dfsctl encrypt status";
+        call.messages.note(note);
+    }
+    Ok(End::Done)
 }
 
 async fn in_background(

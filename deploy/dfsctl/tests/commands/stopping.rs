@@ -1,6 +1,7 @@
 //! Tests that `dev down` ends the process that serves its directory, at any time, and no other process.
 use crate::nodes::{Serving, first, serve};
 use crate::system::{Ended, Paused, System, until};
+use std::fs::File;
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -113,10 +114,30 @@ fn overtaken_by_a_start(words: [&str; 2]) -> Ended {
 
 #[test]
 fn a_system_that_has_just_started_is_not_taken_for_another() {
-    for (words, told) in [(["dev", "down"], "is stopped"), (["dev", "up"], "is ready")] {
+    for (words, told) in [
+        (["dev", "down"], "is stopped"),
+        (["dev", "up"], "runs already"),
+    ] {
         let ended = overtaken_by_a_start(words);
         assert_eq!(ended.code, 0, "{}", ended.stderr);
         let output = String::from_utf8_lossy(&ended.stdout);
         assert!(output.contains(told), "{output}");
     }
+}
+
+/// Each command that checks whether a system runs holds this lock for a moment.
+#[test]
+fn a_check_by_another_command_is_not_taken_for_a_running_system() {
+    let system = System::up();
+    system.ok(["dev", "down"]);
+    let check = File::open(system.path("dev/LOCK")).expect("it is there");
+    check.lock_shared().expect("locked");
+    assert!(system.ok(["dev", "down"]).contains("does not run"));
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            dfs_env::hold_thread(Duration::from_secs(1));
+            check.unlock().expect("unlocked");
+        });
+        assert!(system.ok(["dev", "up"]).contains("is ready"));
+    });
 }
