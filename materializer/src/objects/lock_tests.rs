@@ -280,6 +280,7 @@ fn a_restore_does_not_give_a_locked_version_the_id_of_another_one() {
         from: "/b/d/k".to_owned().into(),
         lsn,
         to: "/b/d/k".to_owned().into(),
+        only_link: false,
     };
     let alone = &rig.alone;
     let at = At::lsn(alone.snapshot(), lsn).unwrap();

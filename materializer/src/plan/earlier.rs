@@ -61,7 +61,7 @@ impl Earlier {
         // The plan refuses a target that has no directory.
         let (verb, path) = ("restore", &op.target());
         let present = match walk::locate(&head, Operation { verb, path }) {
-            Ok(target) if target.entry.is_some() => Name::of(&target),
+            Ok(target) if target.entry.is_some() && !op.only_link => Name::of(&target),
             _ => Name::of_inode(path.tree, old.entry.inode),
         };
         // A restore can always write the bytes again, so it does not rely on the checksum of moved patches.

@@ -178,6 +178,7 @@ impl Rig {
             from: from.to_owned().into(),
             lsn,
             to: to.to_owned().into(),
+            only_link: false,
         };
         let at = At::lsn(self.alone.snapshot(), lsn)?;
         let earlier = Earlier::of_restore(at, &restore, &self.alone.caller)?;

@@ -5,7 +5,8 @@ use crate::target;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::wrote::Wrote;
 use dfs_cli::{Call, ResolvedAddress, ask, figures, json, quote};
-use dfs_fs::{Code, RestoreChange, RestoreStep, When};
+use dfs_fs::{Code, Refusal, RestoreChange, RestoreStep, When};
+use dfs_wire::v1::StateCause;
 use serde_json::json;
 use std::ffi::OsString;
 
@@ -50,7 +51,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let mut items = Itemized::new(call, "RestoreStep");
     let mut left = LeftSnapshot::new(call);
     loop {
-        let next = restore.next_steps().await;
+        let next = restore.next_steps().await.map_err(explain_quota);
         left.set(restore.snapshot());
         for refusal in restore.take_refused_quotas() {
             let said = refusal.get();
@@ -97,6 +98,17 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         fields: items.end(left.add_to(json!({ "restored": restored, "removed": removed }))),
         lsn,
     })
+}
+
+/// The usual advice is to remove files, but the restored tree may fit.
+fn explain_quota(refusal: Refusal) -> Refusal {
+    match refusal.state_cause() {
+        StateCause::QuotaExceeded => refusal.advice(
+            "The restore is incomplete, and a renamed file may have neither name now. It needs room for the old and the new \
+             entries at once: raise the quota with dfsctl quota set, and repeat the restore",
+        ),
+        _ => refusal,
+    }
 }
 
 /// Returns the place that is changed. `--at` belongs to the source, so this is not [`Call::target`].

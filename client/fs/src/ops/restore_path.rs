@@ -1,7 +1,9 @@
 //! Makes a path as it was at an earlier LSN, by reference (FOLD-U8).
 //!
-//! It compares both trees directory by directory, and has one page of each level in memory. It changes only what
-//! differs, so a new `Restore` continues an interrupted one.
+//! It compares both trees directory by directory, and has one page of each level in memory, besides the names that it
+//! must link again. It changes only what differs, so a new `Restore` continues an interrupted one.
+
+mod links;
 
 use std::collections::BTreeMap;
 
@@ -16,6 +18,7 @@ use crate::address::{Address, MAIN_TREE};
 use crate::entry::{Committed, Entry, Kind, Page};
 use crate::fs::Fs;
 use crate::when::When;
+use links::Separated;
 
 /// The entries that are changed at the same time: half of the slots of a session.
 const AT_ONCE: usize = 32;
@@ -47,6 +50,10 @@ pub struct Restore {
     work: Restoring,
     /// The next task is the last one.
     tasks: Vec<Task>,
+    /// These are joined when no task is left.
+    separated: Vec<Separated>,
+    /// The path that is restored. Nothing above it gets its attributes back.
+    top: Address,
     safeguard: Safeguard,
     /// It has met an entry in whose place another one was.
     pub(super) has_met_others: bool,
@@ -124,6 +131,7 @@ enum Task {
 struct Progress {
     steps: Vec<RestoreStep>,
     tasks: Vec<Task>,
+    separated: Vec<Separated>,
 }
 
 impl Fs {
@@ -154,6 +162,7 @@ impl Fs {
         let paths = Paths { from, to };
         work.check(&paths).await?;
         let present = self.find(&paths.to, When::Head).await?;
+        let top = paths.to.clone();
         let pair = Pair {
             paths,
             past: Some(past.value),
@@ -163,6 +172,8 @@ impl Fs {
         Ok(Restore {
             work,
             tasks,
+            separated: Vec::new(),
+            top,
             safeguard: Safeguard::default(),
             has_met_others: false,
             refused_quotas: Vec::new(),
@@ -194,7 +205,10 @@ impl Restore {
     pub async fn next_steps(&mut self) -> Result<Option<Vec<RestoreStep>>, Refusal> {
         let work = &self.work;
         let progress = match self.tasks.pop() {
-            None => return Box::pin(self.safeguard.end(&work.fs)).await.map(|()| None),
+            None => match self.separated.pop() {
+                Some(name) => or_skipped(Box::pin(work.join(&name, &self.top)).await, &name.paths)?,
+                None => return Box::pin(self.safeguard.end(&work.fs)).await.map(|()| None),
+            },
             Some(Task::Entries(pairs)) => {
                 self.has_met_others |= pairs.iter().any(Pair::is_other);
                 if !work.only_missing {
@@ -223,6 +237,7 @@ impl Restore {
             }
         }
         self.tasks.extend(progress.tasks);
+        self.separated.extend(progress.separated);
         Ok(Some(progress.steps))
     }
 }
@@ -252,13 +267,18 @@ impl Progress {
 }
 
 impl Restoring {
-    async fn send(&self, fs: &Fs, paths: &Paths) -> Result<Committed, Refusal> {
-        let op = mutate::Op::RestoreEntry(v1::RestoreEntry {
+    fn request(&self, paths: &Paths) -> v1::RestoreEntry {
+        v1::RestoreEntry {
             tree: paths.to.tree(),
             from: paths.from.to_wire().path,
             lsn: self.lsn,
             to: paths.to.to_wire().path,
-        });
+            only_link: false,
+        }
+    }
+
+    async fn send(&self, fs: &Fs, paths: &Paths) -> Result<Committed, Refusal> {
+        let op = mutate::Op::RestoreEntry(self.request(paths));
         fs.mutate_there(&paths.to, op).await
     }
 
@@ -289,6 +309,7 @@ impl Restoring {
         while let Some(one) = each.try_next().await? {
             all.steps.extend(one.steps);
             all.tasks.extend(one.tasks);
+            all.separated.extend(one.separated);
         }
         all.tasks.reverse();
         Ok(all)
@@ -348,6 +369,13 @@ impl Restoring {
         let done = done.filter(|done| done.entries > 0);
         if let Some(done) = done {
             progress.note(paths, RestoreChange::Restored, done.lsn);
+        }
+        if !self.only_missing {
+            let separated = Separated::of(pair, present, done);
+            // A dry run has made nothing that could be replaced.
+            progress
+                .separated
+                .extend(separated.filter(|it| !(it.is_reported && self.fs.dry_run)));
         }
         if past.is_directory() {
             progress.tasks.push(Task::List(paths.clone(), Bytes::new()));

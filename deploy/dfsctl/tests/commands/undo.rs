@@ -446,3 +446,66 @@ fn a_copy_in_a_renamed_directory_makes_way_for_its_original() {
     system.steps(&format!("undo {first}..{last}"));
     assert_eq!(inode(), original);
 }
+
+#[test]
+fn a_restore_makes_the_names_of_a_file_one_file_again() {
+    let system = with_files();
+    let changes = [
+        "put b /o; mv -f /o /t/y/b",
+        "rm /t/y/b; cp -p /t/x/a /t/y/b",
+        // The missing name is listed before the one that has the changed file.
+        "append b /t/y/b; rm /t/x/a",
+        "rm /t/x/a /t/y/b; put b /t/x/a; put b /t/y/b",
+    ];
+    let before = lsn(&system.steps("put a /t/x/a; mkdir /t/y; ln /t/x/a /t/y/b"));
+    let restore = format!("restore /t --at {before}");
+    let inodes = || ["x/a", "y/b"].map(|it| system.json(&format!("stat /t/{it}"))["inode"].clone());
+    let linked = inodes();
+    assert!(linked[0].is_number() && linked[0] == linked[1]);
+    for change in changes {
+        system.steps(change);
+        let planned = system.json(&format!("{restore} --dry-run"));
+        let done = system.json(&restore);
+        assert_eq!(planned["restored"], done["restored"], "{change}");
+        assert_eq!(inodes(), linked, "{change}");
+        assert_eq!(system.steps("cat /t/x/a /t/y/b"), "aa", "{change}");
+        // This includes the times of the directories.
+        assert_eq!(system.json(&restore)["restored"], 0, "{change}");
+    }
+
+    // The link needs no room in a quota.
+    system.steps(&format!("{}; quota set /t/y --bytes 0", changes[1]));
+    system.steps(&format!("{restore}; quota clear /t/y"));
+    assert_eq!(inodes(), linked);
+
+    // An undo of the restore separates them again.
+    system.steps(changes[0]);
+    let restored = system.run(restore.split(' '));
+    type_in(
+        &system,
+        &format!("{} -y", undo_of(&restored).expect("it says how")),
+    );
+    assert_eq!(system.steps("cat /t/x/a /t/y/b"), "ab");
+
+    // A changed file outside the path is not touched, and a second restore makes no new copy.
+    let inner = format!("restore /t/y --at {before}");
+    system.steps(&format!("append b /t/x/a; {inner}"));
+    assert_eq!(system.steps("cat /t/x/a /t/y/b"), "aba");
+    assert_eq!(system.json(&inner)["restored"], 0);
+    system.steps(&format!(
+        "{restore}; rm /t/y/b; xattr set /t/x/a user.q=1; {inner}"
+    ));
+    assert_eq!(system.json(&inner)["restored"], 0);
+}
+
+#[test]
+fn a_restore_that_a_quota_has_stopped_says_how_to_finish_it() {
+    let system = with_files();
+    let before = lsn(&system.steps("put a /w/a/f; mkdir /w/z; quota set /w --bytes 1"));
+    system.steps("mv /w/a/f /w/z/f");
+    let restore = format!("restore /w --at {before}");
+    let said = system.refused(10, restore.split(' '));
+    assert!(said.contains("The restore is incomplete"), "{said}");
+    system.steps(&format!("quota set /w --bytes 2; {restore}"));
+    assert_eq!(system.steps("find /w --type f -o name"), "/w/a/f\n");
+}

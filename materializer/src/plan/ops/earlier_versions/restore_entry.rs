@@ -3,7 +3,7 @@ use super::bring_back::Subject;
 use super::{Stop, check_cluster, has_bytes_of, is_unchanged, need, parts, with_own_time};
 use crate::permit::Who;
 use crate::plan::draft::RecordDraft;
-use crate::plan::ops::{Plan, condition, is_regular, kind_in_words, place};
+use crate::plan::ops::{Plan, condition, is_regular, kind_in_words, place, rules};
 use crate::plan::{Planned, Unplanned};
 use crate::read::{Name, Version};
 use crate::state::values::EntryValue;
@@ -35,6 +35,10 @@ pub(crate) fn plan(
     }
     let mut draft = RecordDraft::default();
     let planned = match &located.entry {
+        _ if op.only_link => match link(plan, op, &located, restored) {
+            Err(Stop::Skipped(_)) => Ok(()),
+            linked => linked.map(|linked| draft = linked),
+        },
         Some(present) => {
             let old = &restored.old.entry;
             let present = with_own_time(plan, located.tree, present.value.clone())?;
@@ -139,6 +143,32 @@ fn add(
     };
     draft.touch(at.tree, at.parent, plan.context.now_ns, 1);
     Ok(())
+}
+
+/// Replaces another file by the earlier inode. This is one record, so that no refusal can leave the name missing.
+fn link(
+    plan: &mut Plan<'_>,
+    op: &v1::RestoreEntry,
+    located: &Located,
+    restored: &Restored,
+) -> Result<RecordDraft, Stop> {
+    let (at, old) = (&Name::of(located), &restored.old);
+    let present = &located.entry.as_ref().ok_or(UndoOutcome::Moved)?.value;
+    let was_linked = old.entry.links > 1 && old.entry.kind() != v1::Kind::Directory;
+    let is_other = present.inode != old.entry.inode && present.kind == old.entry.kind;
+    if op.from != op.to || !was_linked || !is_other || same_inode(plan, restored)?.is_none() {
+        return Err(UndoOutcome::Changed.into());
+    }
+    need(plan, |who| who.may_name(&plan.planning, at, present))?;
+    let mut draft = RecordDraft::default();
+    plan.unmake(&mut draft, located, present)?;
+    Subject { at, old }.revive(plan, &mut draft)?;
+    draft.touch(at.tree, at.parent, plan.context.now_ns, 0);
+    draft.done.inode = old.entry.inode;
+    match rules::is_locked(plan, &draft)? {
+        true => Err(UndoOutcome::Denied.into()),
+        false => Ok(draft),
+    }
 }
 
 /// Returns the version to bring back with its inode, if the state alone proves that this makes no second entry with
