@@ -42,7 +42,9 @@ pub(super) struct Directory {
     touched: Arc<AtomicBool>,
     /// The directory exists with other attributes.
     differs: AtomicBool,
-    /// The same flag of the directory above, if that is part of the transfer.
+    /// It may have a file with several names. New attributes replace such a name, which changes the time too.
+    may_have_linked: AtomicBool,
+    /// The flag `touched` of the directory above, if that is part of the transfer.
     parent_touched: Option<Arc<AtomicBool>>,
 }
 
@@ -92,6 +94,7 @@ impl Directory {
             unfinished: OnceLock::new(),
             touched: Arc::default(),
             differs: AtomicBool::new(false),
+            may_have_linked: AtomicBool::new(false),
             parent_touched: None,
         }
     }
@@ -247,7 +250,11 @@ impl Put {
             false => Vec::new(),
         };
         let moved = directory.touched.load(Ordering::Relaxed);
-        let differs = moved || directory.differs.load(Ordering::Relaxed);
+        let mut differs = moved || directory.differs.load(Ordering::Relaxed);
+        if !differs && self.options.keep_attr && directory.may_have_linked.load(Ordering::Relaxed) {
+            let there = Box::pin(self.fs.stat(at, When::Head)).await?;
+            differs = !same_attr(&self.fs, &there, &directory.found);
+        }
         if differs && self.options.keep_attr {
             let set = self
                 .fs
@@ -378,6 +385,9 @@ impl Way for Put {
                     there: directory.there(&file.name),
                     if_lsn: None,
                 };
+                if !matches!(&before.there, There::Entry(it) if it.links <= 1) {
+                    directory.may_have_linked.store(true, Ordering::Relaxed);
+                }
                 let touched = Some(&*directory.touched);
                 put_file::put(self, paths, &file.found, before, touched).await;
             }

@@ -41,7 +41,7 @@ pub struct SyncOptions {
     pub keep: Option<Keep>,
 }
 
-/// Makes `to` like `from`: kinds, bytes, links, modes, owners and times. Equal entries are not touched, so a second
+/// Makes `to` like `from`: kinds, bytes, symlinks, modes, owners and times. Equal entries are not touched, so a second
 /// run transfers nothing, and a run after an interruption transfers only the rest. Failures are listed in the
 /// summary. Returns `Err` only if the sync could not continue at all.
 pub async fn sync(
@@ -72,6 +72,7 @@ pub async fn sync(
         obstacles,
         open: Vec::new(),
         to_finish: Vec::new(),
+        to_check: Vec::new(),
         to_empty: Vec::new(),
         to_clear: Vec::new(),
     };
@@ -118,6 +119,8 @@ struct Open {
     attr: v1::Attr,
     /// The attributes differ, or an entry in the directory was changed, which changes its time.
     touched: bool,
+    /// It has a file with several names. New attributes replace such a name, which changes the time too.
+    has_linked: bool,
 }
 
 struct Sync {
@@ -138,6 +141,8 @@ struct Sync {
     open: Vec<Open>,
     /// The directories that are still to be finished. Their number is bounded by the directories that change.
     to_finish: Vec<(Vec<u8>, v1::Attr)>,
+    /// These are finished only if their times have changed.
+    to_check: Vec<(Vec<u8>, v1::Attr)>,
     to_empty: Vec<Vec<u8>>,
     to_clear: Vec<(Vec<u8>, Unfinished)>,
 }
@@ -200,7 +205,9 @@ impl Sync {
                 self.make_way(pair.path, left, &right).await;
             }
             (Some(left), None) => self.only_left(pair.path, left).await,
-            (Some(left), Some(_)) => self.both(pair.path, left, is_equal, &pair.changes),
+            (Some(left), Some(right)) => {
+                self.both(pair.path, left, &right, is_equal, &pair.changes)
+            }
         }
     }
 
@@ -215,8 +222,10 @@ impl Sync {
     }
 
     fn close(&mut self) {
-        if let Some(open) = self.open.pop().filter(|open| open.touched) {
-            self.to_finish.push((open.path, open.attr));
+        match self.open.pop() {
+            Some(open) if open.touched => self.to_finish.push((open.path, open.attr)),
+            Some(open) if open.has_linked => self.to_check.push((open.path, open.attr)),
+            _ => {}
         }
     }
 
@@ -309,10 +318,11 @@ impl Sync {
             path,
             attr: left.attr,
             touched: true,
+            has_linked: false,
         });
     }
 
-    fn both(&mut self, path: Vec<u8>, left: Node, is_equal: bool, changes: &Changes) {
+    fn both(&mut self, path: Vec<u8>, left: Node, right: &Node, is_equal: bool, changes: &Changes) {
         let differs = self.act.attributes_differ(&left, changes);
         if left.is_directory() {
             self.settle(path.clone(), &left, false);
@@ -320,11 +330,15 @@ impl Sync {
                 path,
                 attr: left.attr,
                 touched: differs,
+                has_linked: false,
             });
         }
         self.act.found(&left);
         if is_equal {
             self.act.skipped(&left);
+            if let Some(open) = self.open.last_mut() {
+                open.has_linked |= right.is_linked && (differs || self.options.transfer.xattrs);
+            }
             return self.settle(path, &left, differs);
         }
         self.touch();
@@ -369,6 +383,11 @@ impl Sync {
         }
         while !self.open.is_empty() {
             self.close();
+        }
+        for (path, attr) in self.to_check {
+            if !self.act.has_time(&path, attr.mtime_ns).await {
+                self.to_finish.push((path, attr));
+            }
         }
         for (path, left) in &self.to_clear {
             self.act.clear(path, *left).await;

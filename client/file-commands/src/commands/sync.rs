@@ -22,8 +22,9 @@ use std::sync::Arc;
 
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "DST becomes equal to SRC: contents, links, modes, owners and times, and with \
+    after_help = "DST becomes equal to SRC: contents, symlinks, modes, owners and times, and with \
         --xattrs also extended attributes and ACLs. Without it, the group of a copy gets the rights in the mask of an ACL. \
+        Hard links are not copied, and a name of DST that has to change becomes a separate file. \
         Without --delete, entries that only DST has are kept. \
         In a cluster, --delete removes the versions and uploads in a directory .s3 only together with their bucket.
 

@@ -30,6 +30,8 @@ pub struct Node {
     pub special: Option<Special>,
     /// True if the directory is known to have entries.
     pub(crate) holds: bool,
+    /// It is a file of a cluster with several names.
+    pub(crate) is_linked: bool,
     /// The comparison ignores this entry and the entry at its path on the other side.
     pub(crate) is_left_out: bool,
     /// Present if this is an unfinished file of a transfer, which belongs to neither side.
@@ -65,6 +67,7 @@ impl Node {
             unreadable: None,
             special: None,
             holds: false,
+            is_linked: false,
             is_left_out: false,
             unfinished: None,
             time_unit_ns: None,
@@ -86,6 +89,7 @@ impl Node {
             target: entry.link_target.clone(),
             seen_lsn: lsn,
             holds: entry.is_directory() && entry.children > 0,
+            is_linked: entry.is_file() && entry.links > 1,
             changed_us: entry.log_time_us,
             special: Special::of_entry(entry),
             ..Node::new(path, entry.kind, attr)

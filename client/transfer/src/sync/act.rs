@@ -471,6 +471,22 @@ impl Act {
         self.report(path, set)
     }
 
+    /// Returns true if an entry in the cluster is known to have this time.
+    pub(super) async fn has_time(&self, path: &[u8], mtime_ns: i64) -> bool {
+        let (Way::Put(Putting { put, to, .. }) | Way::Copy(Copying { put, to, .. })) = &self.way
+        else {
+            return false;
+        };
+        let entry = async {
+            put.fs
+                .stat(&existing(put, to, path).await?, When::Head)
+                .await
+        };
+        Box::pin(entry)
+            .await
+            .is_ok_and(|it| it.mtime_ns == mtime_ns)
+    }
+
     /// Finishes a directory after all changes below it.
     pub(super) async fn finish(&self, path: &[u8], attr: v1::Attr) {
         let node = Node::directory(path.to_vec(), attr);

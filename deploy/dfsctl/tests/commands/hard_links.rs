@@ -1,4 +1,5 @@
 //! A merge, a restore or a sync writes through a hard link only where the user has done so.
+use crate::mirrors::{require_security, signed_in_as};
 use crate::system::{System, lsn};
 
 #[test]
@@ -37,4 +38,50 @@ fn other_names_keep_their_extended_attributes() {
         synced.contains("sent") && !synced.contains("mine"),
         "{synced}"
     );
+}
+
+#[test]
+fn a_directory_keeps_its_time_if_new_attributes_separate_a_name() {
+    let system = System::up();
+    system.write("local/d/f", "f");
+    system.steps("mkdir /p; sync local dev:/p; sync dev:/p dev:/q");
+    let time = || system.json("stat /q/d")["mtime_ns"].clone();
+    let before = time();
+    assert!(!before.is_null());
+    for (round, (change, copy)) in [
+        ("chmod 600", "sync dev:/p dev:/q"),
+        ("xattr set", "sync --xattrs dev:/p dev:/q"),
+        ("chmod 600", "put local/d /q/"),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let value = if change == "xattr set" {
+            " user.a=1"
+        } else {
+            ""
+        };
+        system.steps(&format!(
+            "ln /q/d/f /{round}; {change} /{round}{value}; {copy}"
+        ));
+        assert_eq!(system.json("stat /q/d/f")["links"], 1, "{copy}");
+        assert_eq!(time(), before, "{copy}");
+    }
+}
+
+#[test]
+fn an_ordinary_user_gets_her_links_back_also_in_a_read_only_directory() {
+    let system = System::up();
+    system.write("old", "old");
+    let at = system.steps("mkdir /d; chmod 777 /d; dev up -o name");
+    require_security(&system);
+    let flags = signed_in_as(&system, "alice").replace("--peer-", "--");
+    system.steps(&format!("profile add alice {} {flags}", at.trim()));
+    let [a, b] = ["alice:/d/e/a", "alice:/d/e/b"];
+    let before = lsn(&system.steps(&format!("put old {a}; ln {a} {b}; chmod 555 alice:/d/e")));
+    system.steps(&format!("chmod 755 alice:/d/e; chmod 600 {a}; rm {a}"));
+    let restore = format!("restore alice:/d/e --at {before}");
+    system.steps(&restore);
+    assert_eq!(system.json(&format!("stat {a}"))["links"], 2);
+    assert_eq!(system.json(&restore)["restored"], 0);
 }
