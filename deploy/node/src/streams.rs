@@ -138,7 +138,7 @@ impl Runner {
             // The advice of the target is meant for a person with a profile.
             let refusal = match refusal.code() {
                 Code::Denied if refusal.state_cause() != v1::StateCause::ObjectLocked => refusal.advice(format!(
-                    "Give the source the credentials of an administrator of the target, with --peer-ca and the flags after it: dfsctl repl resume {}",
+                    "Give the source the credentials of an administrator of the target: dfsctl repl resume {} --peer-ca FILE --peer-access-key ID --peer-secret-key-file FILE",
                     self.name
                 )),
                 _ => with_rebuilt_advice(refusal, &self.name),
@@ -203,14 +203,27 @@ impl Runner {
         let connected = match early {
             Ok(connected) => connected,
             Err(_) => {
-                self.report.lock().delay = format!(
-                    "{target} does not answer. Check that it runs, and that the source can reach it"
-                );
+                self.note_silence(&target);
                 connecting.await
             }
         };
         self.report.lock().delay.clear();
-        connected.map_err(|it| it.naming(format!("cannot use {target}")))
+        connected.map_err(|it| match it.code() {
+            Code::Denied => it.naming(format!("cannot use {target} with the stored credentials")),
+            _ => it.naming(format!("cannot use {target}")),
+        })
+    }
+
+    fn note_silence(&self, target: &str) {
+        let mut report = self.report.lock();
+        report.delay = format!(
+            "{target} does not answer. Check that it runs, and that the source can reach it"
+        );
+        // A request that has timed out does not say which cluster was silent.
+        let was_silent = matches!(report.code(), Code::Unavailable | Code::TimedOut);
+        if was_silent && !report.trouble.is_empty() {
+            report.trouble = report.delay.clone();
+        }
     }
 
     async fn run(&mut self, env: &Env) -> Result<Infallible, Refusal> {

@@ -1,6 +1,7 @@
 //! Tests replication streams between two systems.
 mod ended;
 mod owners;
+mod peers;
 mod ring;
 
 use crate::backups::damage;
@@ -417,7 +418,8 @@ fn a_stream_between_secured_clusters_needs_administrators_and_keeps_permissions(
     ok(&system, "repl pause demo");
     other.write("admin", "wrong");
     let said = system.refused(5, "repl resume demo".split(' '));
-    assert!(said.contains("with --peer-ca"), "{said}");
+    assert!(said.contains("repl resume demo --peer-ca FILE"), "{said}");
+    assert!(ok(&system, "repl get demo").contains(&admin));
     let said = system.run("repl delete demo -y".split(' ')).stderr;
     assert!(
         said.contains(&format!("boss:/demo --two-way {admin}")),

@@ -4,6 +4,7 @@ mod fork;
 pub(super) mod list;
 pub(super) mod promote;
 pub(super) mod rewind;
+mod streams;
 pub(super) mod verify;
 
 use super::peer_files::PeerFiles;

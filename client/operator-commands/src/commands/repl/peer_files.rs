@@ -3,6 +3,7 @@ use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::options::local_path;
 use dfs_cli::quote::for_shell;
 use dfs_wire::v1;
+use serde_json::Value;
 use std::path::PathBuf;
 
 // This is no doc comment, because clap would show it as the help of the command.
@@ -63,4 +64,20 @@ pub(super) fn flags_of(peer: &v1::PeerCluster) -> String {
         flags += &format!(" {flag} {}", for_shell(value.as_bytes()));
     }
     flags
+}
+
+/// Returns the line of `repl get` with these credentials, if there are any. They name files, and contain no secret.
+pub(super) fn detail_of(peer: &v1::PeerCluster) -> Option<(&'static str, String)> {
+    let flags = flags_of(peer);
+    (!flags.is_empty()).then(|| ("CREDENTIALS", flags.trim_start().to_owned()))
+}
+
+/// Adds the addresses and the credentials for scripts.
+pub(super) fn add_to_json(json: &mut Value, peer: &v1::PeerCluster) {
+    let given = |text: &String| Some(text.clone()).filter(|it| !it.is_empty());
+    json["peer_sequencers"] = peer.sequencers.clone().into();
+    json["peer_ca"] = given(&peer.ca_file).into();
+    json["peer_access_key"] = given(&peer.access_key).into();
+    json["peer_secret_key_file"] = given(&peer.secret_key_file).into();
+    json["peer_certificate"] = given(&peer.certificate_file).into();
 }

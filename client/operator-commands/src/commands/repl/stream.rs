@@ -79,7 +79,11 @@ pub(super) async fn create(call: &Call, args: CreateArgs) -> Outcome {
     let mut peer = None;
     if !args.paused {
         let cluster = Box::pin(call.cluster_with(&args.target)).await?;
-        peer = Some(Box::pin(running::way_to(call, &cluster, &args.files)).await?);
+        peer = Some(
+            Box::pin(running::way_to(call, &cluster, &args.files))
+                .await?
+                .0,
+        );
     }
     let options = v1::PinOptions {
         budget_bytes: args.budget,
@@ -349,10 +353,14 @@ async fn check_not_replaced(fs: &Fs, pin: &v1::NamedPin) -> Outcome {
 async fn delete_peer(call: &Call, own: &v1::StreamSettings) -> Outcome {
     let profile = &own.peer_profile;
     let peer = peer(call, profile).await?;
-    let is_missing = format!("the cluster of the profile `{profile}` does not have the other end");
+    let is_missing = format!(
+        "warning: the cluster of the profile `{profile}` does not have the other end\n  \
+         do: if another cluster has it, create no new stream with `{profile}`, and run this in that cluster: dfsctl pin delete {}",
+        PinId::of_stream(&own.peer_name)
+    );
     match settings(&peer, &own.peer_name).await {
-        Ok(other) if other.id != own.id => call.messages.note(&is_missing),
-        Err(refusal) if refusal.code() == Code::NotFound => call.messages.note(&is_missing),
+        Ok(other) if other.id != own.id => call.messages.warning(&is_missing),
+        Err(refusal) if refusal.code() == Code::NotFound => call.messages.warning(&is_missing),
         Err(refusal) if refusal.code() != Code::State => return Err(refusal.into()),
         _ => {
             Box::pin(peer.remove_pin(&PinId::of_stream(&own.peer_name))).await?;

@@ -221,7 +221,16 @@ fn a_promoted_mirror_prints_the_steps_for_the_stream_of_its_source() {
     target.steps("mkdir /d");
     let created = source.steps("mkdir /d; repl create stream s /d other:/d --paused --two-way");
     follows(&mirror, lsn(&created));
-    mirror.steps("repl promote west --force; touch /d/new");
+    let demote = format!("repl demote east --peer {} --dry-run", address(&mirror));
+    for (system, line) in [
+        (&source, &*demote),
+        (&mirror, "repl promote west --force -y"),
+    ] {
+        let said = system.run(line.split(' '));
+        let warning = "do not continue in the promoted cluster: stream/s\n";
+        assert!(said.code == 0 && said.stderr.contains(warning), "{said:?}");
+    }
+    mirror.steps("touch /d/new");
     let said = mirror.run("repl delete s -y".split(' ')).stderr;
     let create = "dfsctl --profile dev repl create stream s /d other:/d --two-way --paused";
     for step in [

@@ -1,7 +1,7 @@
 //! `dfsctl repl demote`: ends the log of a source when its mirror has all of it, and makes the source a mirror.
 use super::{
     ASK_EVERY, CreateArgs, Peer, begin, check_formats, check_ordinary, confirm_copy_in_clear,
-    history, unusable,
+    history, streams, unusable,
 };
 use crate::status::mirror::{knows_damage, lack_of_units, report};
 use dfs_cli::call::Call;
@@ -104,6 +104,7 @@ async fn note_obstacles(
     let pins = own.fs.pins(NamedPinKind::Unspecified).await?;
     note_other_mirrors(call, &pins.value, &successor.name, args);
     note_limits(call, &pins.value, successor, args);
+    Box::pin(streams::warn_of_promotion(call, &own.fs)).await;
     if call.options.dry_run || !call.options.yes {
         Box::pin(note_slow_readers(call, &own.fs, pins.value, pins.lsn)).await;
     }

@@ -1,5 +1,5 @@
 //! Describes mirrors for `dfsctl repl list` and `repl get`.
-use super::super::Replication;
+use super::super::{Replication, peer_files};
 use super::history;
 use crate::status::mirror as shown;
 use dfs_cli::call::Call;
@@ -35,9 +35,10 @@ pub(crate) async fn own(call: &Call) -> Outcome<Option<Replication>> {
     let status = Box::pin(own.fs.status()).await?;
     let report = shown::report(&status).cloned().unwrap_or_default();
     let is_known = !report.name.is_empty();
+    let source = mirror.source.unwrap_or_default();
     let report = v1::MirrorReport {
         name: mirror.name,
-        source: mirror.source.unwrap_or_default().sequencers,
+        source: source.sequencers.clone(),
         bytes_per_s: mirror.bytes_per_s,
         is_closed: mirror.is_closed,
         is_seeding: report.is_seeding || mirror.wants_repair || !is_known,
@@ -48,7 +49,10 @@ pub(crate) async fn own(call: &Call) -> Outcome<Option<Replication>> {
         Some(_) => "a copy of the source, which no materializer has loaded yet",
         None => "-",
     };
-    Ok(Some(of_mirror(&report, unloaded)))
+    let mut row = of_mirror(&report, unloaded);
+    row.details.extend(peer_files::detail_of(&source));
+    peer_files::add_to_json(&mut row.item.json, &source);
+    Ok(Some(row))
 }
 
 /// `unloaded` says what the mirror has while it reports no state.

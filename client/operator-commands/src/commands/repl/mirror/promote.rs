@@ -1,5 +1,5 @@
 //! `dfsctl repl promote`: makes a mirror an ordinary cluster, which continues after the last record that it has.
-use super::{ASK_EVERY, edit, history, named, set};
+use super::{ASK_EVERY, edit, history, named, set, streams};
 use crate::doctor::copies;
 use crate::status::mirror as shown;
 use dfs_cli::call::Call;
@@ -57,6 +57,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         return Box::pin(take_back(call, &own, &seen, &mirror, &args)).await;
     }
     let report = Box::pin(loaded(call, &own)).await?;
+    Box::pin(streams::warn_of_promotion(call, &own.fs)).await;
     let (mut lsn, mut time_us) = (report.lsn, report.log_time_us);
     if !call.options.dry_run && !mirror.is_closed {
         let (time, lag) = (calendar::format(time_us), shown::lag(&report));

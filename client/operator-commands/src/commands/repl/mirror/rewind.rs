@@ -4,15 +4,15 @@ mod export;
 use super::fork::{self, Fork};
 use super::{
     CreateArgs, Peer, begin, check_ordinary, check_security, check_source, confirm_copy_in_clear,
-    history, never_quiet, unusable,
+    history, never_quiet, streams, unusable,
 };
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::options::local_path;
 use dfs_cli::{Exit, ask, figures, quote};
-use dfs_fs::{Fs, Stream};
+use dfs_fs::Fs;
 use dfs_wire::Refusal;
-use dfs_wire::v1::{NamedPinKind, PinId, PinState, StreamSettings};
+use dfs_wire::v1::NamedPinKind;
 use export::Export;
 use std::collections::BTreeSet;
 use std::fs::DirBuilder;
@@ -42,7 +42,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     Box::pin(check_security(&own, &peer, last_lsn)).await?;
     let fork = Box::pin(last_common_lsn(call, &own.fs, &peer)).await?;
     Box::pin(note_lost_pins(call, &own.fs, &peer)).await?;
-    Box::pin(warn_of_streams(call, &own.fs, &peer)).await?;
+    Box::pin(streams::warn_of_rewind(call, &own.fs, &peer)).await?;
     check_new_directory(dir)?;
     Box::pin(warn_of_archives(call, &own.fs, fork)).await?;
     Box::pin(confirm_copy_in_clear(call, &own, &peer)).await?;
@@ -155,37 +155,6 @@ async fn note_lost_pins(call: &Call, own: &Fs, peer: &Peer) -> Outcome {
             .note(&format!("note: a rewind deletes {names}"));
     }
     Ok(())
-}
-
-/// The other end of a stream does not notice that this one is gone. It would keep changes for it, and might block writers.
-async fn warn_of_streams(call: &Call, own: &Fs, peer: &Peer) -> Outcome {
-    let theirs = Box::pin(active_streams(&peer.fs)).await;
-    let theirs = theirs.map_err(|refusal| unusable(&peer.address, refusal))?;
-    for (id, settings) in Box::pin(active_streams(own)).await? {
-        // The peer has created it again after its promotion, so the other end is in use.
-        if theirs
-            .iter()
-            .any(|(_, it)| it.peer_name == settings.peer_name)
-        {
-            continue;
-        }
-        let cluster = quote::one_line(&settings.peer_profile);
-        let other = PinId::of_stream(&settings.peer_name);
-        call.messages.warning(&format!(
-            "warning: a rewind ends {id}, and its other end in the cluster `{cluster}` would keep changes for it\n  \
-             do: after the rewind, run this in that cluster, unless the stream was created again; all files stay: dfsctl pin delete {other}"
-        ));
-    }
-    Ok(())
-}
-
-async fn active_streams(fs: &Fs) -> Result<Vec<(PinId, StreamSettings)>, Refusal> {
-    let pins = Box::pin(fs.pins(NamedPinKind::Stream)).await?.value;
-    let pins = pins.into_iter().filter_map(|report| report.pin);
-    let active = pins.filter(|it| it.state() == PinState::Active);
-    Ok(active
-        .filter_map(|it| Some((it.id(), Stream::settings_of(&it).ok()?)))
-        .collect())
 }
 
 /// Names the archives of the schedules. A mirror does not write to them, so they cannot show what it has given up.

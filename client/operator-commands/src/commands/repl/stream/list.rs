@@ -1,5 +1,5 @@
 //! Makes the rows of streams for `dfsctl repl list` and `dfsctl repl get`.
-use super::super::Replication;
+use super::super::{Replication, peer_files};
 use super::buckets::{UNSENT_MAX, unsent_objects};
 use super::lag::{self, Lag};
 use super::peer_address;
@@ -99,6 +99,7 @@ fn shown(report: &v1::PinReport, lag: Lag, status: &Status, lsn: u64) -> Replica
         .is_some_and(|it| it.is_target && !it.is_two_way);
     let state = state(&pin, &lag, status);
     let typed_peer = settings.as_ref().map(|it| quote::shown(&peer_address(it)));
+    let way = settings.as_ref().and_then(|it| it.peer.clone());
     let peer = settings.map(|it| format!("{}:{}", it.peer_profile, it.peer_path));
     let mut json = pins::figures_json(report);
     json["state"] = state.into();
@@ -124,6 +125,11 @@ fn shown(report: &v1::PinReport, lag: Lag, status: &Status, lsn: u64) -> Replica
         ("DIRECTION", or_dash(direction.map(str::to_owned))),
         ("CONFLICTS", figures::thousands(position.conflicts)),
     ];
+    if let Some(way) = way {
+        details.push(("ADDRESSES", quote::one_line(&way.sequencers.join(","))));
+        details.extend(peer_files::detail_of(&way));
+        peer_files::add_to_json(&mut json, &way);
+    }
     if position.conflicts > 0 {
         let place = "in the warnings of the source's primary, or in the output of dfsctl repl run";
         details.push(("THEIR PATHS", place.to_owned()));

@@ -1,13 +1,13 @@
 //! `dfsctl repl pause|resume`: says whether the primary of the source runs a stream.
 use super::super::peer_files::PeerFiles;
-use super::{other_cluster, settings};
+use super::{number_of, other_cluster, settings};
 use crate::status::streams;
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::profile::Profile;
 use dfs_cli::remote::Cluster;
 use dfs_cli::{Exit, pins, quote};
-use dfs_fs::{Code, Fs, Refusal, Status};
+use dfs_fs::{Code, Fs, Refusal, Status, Stream};
 use dfs_wire::v1::{self, NamedPinKind, PinId};
 use prost::Message;
 use serde_json::json;
@@ -27,12 +27,12 @@ pub struct ResumeArgs {
     files: PeerFiles,
 }
 
-/// Returns the way from the source to the target, after trying it from here.
+/// Returns the way from the source to the target, and the client with which it was tried from here.
 pub(super) async fn way_to(
     call: &Call,
     target: &Cluster,
     files: &PeerFiles,
-) -> Outcome<v1::PeerCluster> {
+) -> Outcome<(v1::PeerCluster, Fs)> {
     // Credentials are not the cause if the target also refuses this client, for example because its build is older.
     let asked = Box::pin(target.fs.pins(NamedPinKind::Stream)).await;
     asked.map_err(|refusal| refusal.naming("cannot use the target"))?;
@@ -47,11 +47,12 @@ pub(super) async fn way_to(
         let why = "its user does not have the role `administer`";
         match fs.lacks_role(v1::UserRole::Administer) {
             true => Err(Refusal::new(Code::Denied, "the target", why)),
-            false => Ok(()),
+            false => Ok(fs),
         }
     };
-    let Err(refusal) = Box::pin(trying).await else {
-        return Ok(peer);
+    let refusal = match Box::pin(trying).await {
+        Ok(fs) => return Ok((peer, fs)),
+        Err(refusal) => refusal,
     };
     let why = refusal.to_string();
     Err(Failure {
@@ -120,9 +121,15 @@ pub(super) async fn start(
         streams::report(it, name).is_some_and(has_tried)
     })
     .await?;
-    let report = streams::report(&status, name);
-    // Without trouble, it runs, or is still reading many waiting changes.
-    let Some(failing) = report.filter(|it| it.runner == runner && !it.trouble.is_empty()) else {
+    let report = streams::report(&status, name).filter(|it| it.runner == runner);
+    // Without trouble, it runs, or still waits for its target, or is still reading many waiting changes.
+    let Some(failing) = report.filter(|it| !it.trouble.is_empty()) else {
+        if let Some(waiting) = report.filter(|it| !it.delay.is_empty()) {
+            call.messages.warning(&format!(
+                "warning: stream/{name} sends nothing yet: {}\n  do: check its state later: dfsctl repl get {name}",
+                quote::one_line(&waiting.delay)
+            ));
+        }
         return Ok(lsn);
     };
     let what = format!("stream/{name} exists, but the primary of its source cannot run it");
@@ -131,16 +138,55 @@ pub(super) async fn start(
     Err(Failure::new(Exit::of(failing.code()), what, why, advice))
 }
 
+/// Refuses a cluster that is not the target, before its addresses replace those that work. `signed_in` has the
+/// credentials of the stream, because the user may not see pins there.
+async fn check_other_end(
+    name: &str,
+    own: &v1::StreamSettings,
+    target: &Cluster,
+    signed_in: &Fs,
+    profile: &str,
+) -> Outcome {
+    let (exit, why) = match settings(signed_in, &own.peer_name).await {
+        Ok(other) if other.id != own.id || !other.is_target => (
+            Exit::of(Code::Mismatch),
+            "has a stream of this name that is not its other end",
+        ),
+        Ok(other) if other.cluster != number_of(target).await? => {
+            (Exit::of(Code::Trimmed), "is only a copy of its target")
+        }
+        Err(refusal) if refusal.code() == Code::NotFound => {
+            (Exit::NotFound, "does not have its other end")
+        }
+        // The primary explains an end that is partly deleted.
+        Err(refusal) if refusal.code() != Code::State => return Err(refusal.into()),
+        _ => return Ok(()),
+    };
+    let advice = format!(
+        "Nothing was changed. Name the profile of its target with --peer; it was created with `{}`. If that cluster or its \
+         end there is gone, the stream cannot continue. {}",
+        quote::one_line(&own.peer_profile),
+        Stream::advice_at_end(name)
+    );
+    let profile = quote::one_line(profile);
+    let why = format!("the cluster of the profile `{profile}` {why}");
+    let what = format!("cannot resume stream/{name}");
+    Err(Failure::new(exit, what, why, advice))
+}
+
 pub(crate) async fn resume(call: &Call, args: ResumeArgs) -> Outcome {
     let (fs, name) = (pins::client(call).await?, args.name.as_str());
     let stored = of_source(&fs, name).await?;
     let mut peer = stored
         .peer
+        .clone()
         .filter(|_| args.peer.is_none() && args.files.is_empty());
     if peer.is_none() {
         let profile = args.peer.as_deref().unwrap_or(&stored.peer_profile);
         let target = Box::pin(other_cluster(call, profile)).await?;
-        peer = Some(Box::pin(way_to(call, &target, &args.files)).await?);
+        let (way, signed_in) = Box::pin(way_to(call, &target, &args.files)).await?;
+        Box::pin(check_other_end(name, &stored, &target, &signed_in, profile)).await?;
+        peer = Some(way);
     }
     let lsn = Box::pin(start(call, &fs, name, peer)).await?;
     pins::changed(
