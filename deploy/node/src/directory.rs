@@ -305,9 +305,10 @@ pub(crate) async fn make_identity(env: &Env, disk: &dyn Disk, cluster_id: &[u8])
 /// Takes an flock on DIR/LOCK. The kernel releases it when the process ends for any reason.
 async fn take_lock(env: &Env, root: &Path) -> anyhow::Result<File> {
     let path = root.join(LOCK);
-    let file = File::options().create(true).append(true).open(&path)?;
     let until = env.now() + CHECKED_WITHIN;
     loop {
+        // A reset may have deleted the file during the pause.
+        let file = File::options().create(true).append(true).open(&path)?;
         let Err(error) = flock(&file, FlockOperation::NonBlockingLockExclusive) else {
             return Ok(file);
         };
@@ -316,7 +317,7 @@ async fn take_lock(env: &Env, root: &Path) -> anyhow::Result<File> {
         if !is_check || env.now() >= until {
             return Err(error).with_context(|| format!("another process uses {}", root.display()));
         }
-        flock(&file, FlockOperation::Unlock)?;
+        drop(file);
         env.sleep(LOCK_EVERY).await;
     }
 }

@@ -5,7 +5,7 @@ use super::ops::earlier_versions::restore_entry::{self, Restored};
 use super::{Context, CopySource, Ids, Planned, Planning, Unplanned, ops};
 use crate::permit::{self, Who};
 use crate::read::{self, At, Inverse, Name, UndoStep, Version, Window};
-use crate::state::walk::{self, Operation};
+use crate::state::walk::{self, Names, Operation};
 use crate::view::Snapshot;
 use dfs_rpc::caller::Caller;
 use dfs_wire::v1::mutate::Op;
@@ -60,10 +60,19 @@ impl Earlier {
         let (old, head) = (Version::of_path(at, &op.source())?, At::head(at.snapshot));
         // The plan refuses a target that has no directory.
         let (verb, path) = ("restore", &op.target());
-        let present = match walk::locate(&head, Operation { verb, path }) {
-            Ok(target) if target.entry.is_some() && !op.only_link => Name::of(&target),
-            _ => Name::of_inode(path.tree, old.entry.inode),
-        };
+        let target = walk::locate(&head, Operation { verb, path }).ok();
+        let target = target.filter(|it| it.entry.is_some() && !op.only_link);
+        let own = || Name::of_inode(path.tree, old.entry.inode);
+        let present = target.as_ref().map_or_else(own, Name::of);
+        let mut once_linked = None;
+        if let Some(other) = target.and_then(|it| it.entry).map(|it| it.value)
+            && op.from == op.to
+            && other.inode != old.entry.inode
+            && other.kind() != v1::Kind::Directory
+            && let Some(then) = at.entry(path.tree, other.inode, &[])?
+        {
+            once_linked = (then.value.links > 1).then_some(other.inode);
+        }
         // A restore can always write the bytes again, so it does not rely on the checksum of moved patches.
         let mut old = old.compared_exactly_with(head, &present)?;
         if op.from != op.to {
@@ -78,7 +87,11 @@ impl Earlier {
         {
             removed = None;
         }
-        Ok(Earlier::Restore(Box::new(Restored { old, removed })))
+        Ok(Earlier::Restore(Box::new(Restored {
+            old,
+            removed,
+            once_linked,
+        })))
     }
 
     /// Reads the versions that a merge compares with the present (FOLD-J6).

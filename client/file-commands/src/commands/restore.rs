@@ -47,7 +47,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         Code::NotFound => refusal.advice("Restore that directory, or name another place with --to"),
         _ => refusal,
     })?;
-    let (mut restored, mut removed, mut lsn) = (0, 0, 0);
+    let (mut restored, mut removed) = (0, 0);
     let mut items = Itemized::new(call, "RestoreStep");
     let mut left = LeftSnapshot::new(call);
     loop {
@@ -59,12 +59,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
             call.messages.warning(&quote::one_line(&text));
         }
         let Some(steps) = next? else { break };
-        for RestoreStep {
-            at,
-            change,
-            lsn: step_lsn,
-        } in steps
-        {
+        for RestoreStep { at, change, .. } in steps {
             let (verb, count) = match change {
                 RestoreChange::Restored => ("restore", &mut restored),
                 RestoreChange::Removed => ("remove", &mut removed),
@@ -74,7 +69,6 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
                 }
             };
             *count += 1;
-            lsn = step_lsn.max(lsn);
             call.undoing.replaces();
             if call.options.dry_run {
                 let mut fields = json::at_path(at.path());
@@ -96,7 +90,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
             figures::thousands(removed)
         ),
         fields: items.end(left.add_to(json!({ "restored": restored, "removed": removed }))),
-        lsn,
+        lsn: restore.last_lsn(),
     })
 }
 

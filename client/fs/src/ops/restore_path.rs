@@ -54,6 +54,7 @@ pub struct Restore {
     separated: Vec<Separated>,
     /// The path that is restored. Nothing above it gets its attributes back.
     top: Address,
+    last_lsn: u64,
     safeguard: Safeguard,
     /// It has met an entry in whose place another one was.
     pub(super) has_met_others: bool,
@@ -132,6 +133,8 @@ struct Progress {
     steps: Vec<RestoreStep>,
     tasks: Vec<Task>,
     separated: Vec<Separated>,
+    /// The last record of a change whose entry an earlier step has named.
+    last_lsn: u64,
 }
 
 impl Fs {
@@ -174,6 +177,7 @@ impl Fs {
             tasks,
             separated: Vec::new(),
             top,
+            last_lsn: 0,
             safeguard: Safeguard::default(),
             has_met_others: false,
             refused_quotas: Vec::new(),
@@ -194,6 +198,11 @@ impl Restore {
         self.safeguard.name()
     }
 
+    /// Returns the record of the last change so far, or 0. An entry is named in one step, but may need further changes.
+    pub fn last_lsn(&self) -> u64 {
+        self.last_lsn
+    }
+
     /// Returns why directories that were made again since the last call did not get their earlier quotas. Their entries
     /// are restored.
     pub fn take_refused_quotas(&mut self) -> Vec<Refusal> {
@@ -205,10 +214,13 @@ impl Restore {
     pub async fn next_steps(&mut self) -> Result<Option<Vec<RestoreStep>>, Refusal> {
         let work = &self.work;
         let progress = match self.tasks.pop() {
-            None => match self.separated.pop() {
-                Some(name) => or_skipped(Box::pin(work.join(&name, &self.top)).await, &name.paths)?,
-                None => return Box::pin(self.safeguard.end(&work.fs)).await.map(|()| None),
-            },
+            None if self.separated.is_empty() => {
+                return Box::pin(self.safeguard.end(&work.fs)).await.map(|()| None);
+            }
+            None => {
+                let kept = self.separated.len().saturating_sub(PAGE_ENTRIES as usize);
+                Box::pin(work.join(self.separated.split_off(kept), &self.top)).await?
+            }
             Some(Task::Entries(pairs)) => {
                 self.has_met_others |= pairs.iter().any(Pair::is_other);
                 if !work.only_missing {
@@ -230,7 +242,9 @@ impl Restore {
                 Progress::default()
             }
         };
+        self.last_lsn = self.last_lsn.max(progress.last_lsn);
         for step in &progress.steps {
+            self.last_lsn = self.last_lsn.max(step.lsn);
             match step.change {
                 RestoreChange::Skipped(_) => self.safeguard.has_skipped = true,
                 _ => self.safeguard.has_released = true,
@@ -397,9 +411,11 @@ impl Restoring {
         let mut progress = Progress::default();
         if (is_reported || !self.only_missing)
             && let Some(done) = self.send_if_different(paths).await?
-            && !is_reported
         {
-            progress.note(paths, RestoreChange::Restored, done.lsn);
+            progress.last_lsn = done.lsn;
+            if !is_reported {
+                progress.note(paths, RestoreChange::Restored, done.lsn);
+            }
         }
         Ok(progress)
     }

@@ -160,7 +160,7 @@ impl DevDirectory {
         if !self.lock_path().exists() {
             return Ok(false);
         }
-        // The lock is shared, so that neither another command nor a start takes this check for a running process.
+        // The lock is shared, so that neither another check nor a start takes this check for a running process.
         Ok(self.lock_with(File::try_lock_shared)?.is_none())
     }
 

@@ -84,4 +84,13 @@ fn an_ordinary_user_gets_her_links_back_also_in_a_read_only_directory() {
     system.steps(&restore);
     assert_eq!(system.json(&format!("stat {a}"))["links"], 2);
     assert_eq!(system.json(&restore)["restored"], 0);
+
+    // The file is now where another one was, and the quota has no room.
+    let c = "alice:/d/e/c";
+    let before = lsn(&system.steps(&format!("chmod 755 alice:/d/e; put old {c}")));
+    system.steps(&format!("rm {b}; mv -f {a} {c}; quota set /d --bytes 0"));
+    system.steps(&format!("restore {c} --at {before}; quota clear /d"));
+    system.steps(&format!("restore alice:/d/e --at {before}"));
+    let links = [a, b, c].map(|it| system.json(&format!("stat {it}"))["links"].clone());
+    assert_eq!(links, [2, 2, 1]);
 }

@@ -456,8 +456,10 @@ fn a_restore_makes_the_names_of_a_file_one_file_again() {
         // The missing name is listed before the one that has the changed file.
         "append b /t/y/b; rm /t/x/a",
         "rm /t/x/a /t/y/b; put b /t/x/a; put b /t/y/b",
+        // The file is now where another one was.
+        "rm /t/y/b; mv -f /t/x/a /t/c",
     ];
-    let before = lsn(&system.steps("put a /t/x/a; mkdir /t/y; ln /t/x/a /t/y/b"));
+    let before = lsn(&system.steps("put b /t/c; put a /t/x/a; mkdir /t/y; ln /t/x/a /t/y/b"));
     let restore = format!("restore /t --at {before}");
     let inodes = || ["x/a", "y/b"].map(|it| system.json(&format!("stat /t/{it}"))["inode"].clone());
     let linked = inodes();
@@ -468,7 +470,9 @@ fn a_restore_makes_the_names_of_a_file_one_file_again() {
         let done = system.json(&restore);
         assert_eq!(planned["restored"], done["restored"], "{change}");
         assert_eq!(inodes(), linked, "{change}");
-        assert_eq!(system.steps("cat /t/x/a /t/y/b"), "aa", "{change}");
+        let then = format!("diff --attributes /t@{before} /t@{}", done["lsn"]);
+        system.steps(&then);
+        assert_eq!(system.steps("cat /t/x/a /t/y/b /t/c"), "aab", "{change}");
         // This includes the times of the directories.
         assert_eq!(system.json(&restore)["restored"], 0, "{change}");
     }

@@ -2,8 +2,9 @@
 
 use dfs_wire::v1::mutate;
 use dfs_wire::{Refusal, v1};
+use futures::stream::{self, StreamExt};
 
-use super::{Pair, Paths, Progress, RestoreChange, Restoring, Task};
+use super::{AT_ONCE, Pair, Paths, Progress, RestoreChange, Restoring, Task, or_skipped};
 use crate::address::Address;
 use crate::entry::{Committed, Entry};
 
@@ -38,36 +39,57 @@ impl Separated {
 }
 
 impl Restoring {
-    /// Replaces the entry by a link to its earlier inode, if that is possible. This comes after all other entries, because
+    /// Replaces each entry by a link to its earlier inode, if that is possible. This comes after all other entries, because
     /// one of them may first have to restore that inode.
-    pub(super) async fn join(&self, name: &Separated, top: &Address) -> Result<Progress, Refusal> {
-        let (paths, mut progress) = (&name.paths, Progress::default());
-        let op = mutate::Op::RestoreEntry(v1::RestoreEntry {
-            only_link: true,
-            ..self.request(paths)
-        });
-        let fs = self.fs.with_if_lsn(Some(name.lsn));
-        // A request without a change would cost a record.
-        let trial = fs.with_dry_run(true);
-        let mut done = Box::pin(trial.mutate_there(&paths.to, op.clone())).await?;
-        if done.entries > 0 && !fs.dry_run {
-            done = Box::pin(fs.mutate_there(&paths.to, op)).await?;
+    pub(super) async fn join(
+        &self,
+        names: Vec<Separated>,
+        top: &Address,
+    ) -> Result<Progress, Refusal> {
+        let mut each = Vec::with_capacity(names.len());
+        for name in &names {
+            each.push(async move { (name, self.link(&name.paths, name.lsn).await) });
         }
-        if done.entries == 0 {
-            return Ok(progress);
+        let (mut each, mut all) = (stream::iter(each).buffered(AT_ONCE), Progress::default());
+        let mut parents = Vec::new();
+        while let Some((name, done)) = each.next().await {
+            let paths = &name.paths;
+            match done {
+                Err(refusal) => all.steps.extend(or_skipped(Err(refusal), paths)?.steps),
+                Ok(done) if done.entries == 0 => {}
+                Ok(done) => {
+                    all.last_lsn = all.last_lsn.max(done.lsn);
+                    if !name.is_reported {
+                        all.note(paths, RestoreChange::Restored, done.lsn);
+                    }
+                    parents.extend(paths.to.parent().filter(|_| paths.to != *top));
+                }
+            }
         }
-        if !name.is_reported {
-            progress.note(paths, RestoreChange::Restored, done.lsn);
-        }
-        // The time of its directory was already restored.
-        let parent = paths.to.parent().filter(|_| paths.to != *top);
-        progress.tasks.extend(parent.map(|to| Task::Finish {
+        // Their times were already restored, and the links have changed them again.
+        parents.dedup();
+        all.tasks.extend(parents.into_iter().map(|to| Task::Finish {
             paths: Paths {
                 from: to.clone(),
                 to,
             },
             is_reported: true,
         }));
-        Ok(progress)
+        Ok(all)
+    }
+
+    async fn link(&self, paths: &Paths, if_lsn: u64) -> Result<Committed, Refusal> {
+        let op = mutate::Op::RestoreEntry(v1::RestoreEntry {
+            only_link: true,
+            ..self.request(paths)
+        });
+        let fs = self.fs.with_if_lsn(Some(if_lsn));
+        // A request without a change would cost a record.
+        let trial = fs.with_dry_run(true);
+        let planned = trial.mutate_there(&paths.to, op.clone()).await?;
+        match planned.entries == 0 || fs.dry_run {
+            true => Ok(planned),
+            false => fs.mutate_there(&paths.to, op).await,
+        }
     }
 }

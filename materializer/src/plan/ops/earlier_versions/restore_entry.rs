@@ -18,6 +18,8 @@ pub(crate) struct Restored {
     pub(crate) old: Version,
     /// For a directory that is detached now: its version before the removal.
     pub(crate) removed: Option<Version>,
+    /// The inode of another file in its place, if that had several names at the earlier LSN.
+    pub(crate) once_linked: Option<u64>,
 }
 
 pub(crate) fn plan(
@@ -55,7 +57,10 @@ pub(crate) fn plan(
                 at: &Name::of(&located),
                 old: &restored.old,
             };
-            change(plan, &mut draft, &subject, &present)
+            match replace(plan, &located, &present, restored) {
+                Err(Stop::Skipped(_)) => change(plan, &mut draft, &subject, &present),
+                replaced => replaced.map(|replaced| draft = replaced),
+            }
         }
         None => {
             place::check(plan, operation, &located)?;
@@ -145,6 +150,45 @@ fn add(
     Ok(())
 }
 
+/// Makes the entry with a new inode, so that the present file stays unchanged for its earlier names.
+fn replace(
+    plan: &mut Plan<'_>,
+    located: &Located,
+    present: &EntryValue,
+    restored: &Restored,
+) -> Result<RecordDraft, Stop> {
+    if restored.once_linked != Some(present.inode) {
+        return Err(UndoOutcome::Moved.into());
+    }
+    let (at, old) = (&Name::of(located), &restored.old);
+    let mut draft = without_present(plan, located)?;
+    draft.done.inode = add_new(plan, &mut draft, &Subject { at, old })?;
+    finish_replacing(plan, at, draft)
+}
+
+/// Begins a record that replaces the entry at a name.
+fn without_present(plan: &Plan<'_>, located: &Located) -> Result<RecordDraft, Stop> {
+    let present = &located.entry.as_ref().ok_or(UndoOutcome::Moved)?.value;
+    need(plan, |who| {
+        who.may_name(&plan.planning, &Name::of(located), present)
+    })?;
+    let mut draft = RecordDraft::default();
+    plan.unmake(&mut draft, located, present)?;
+    Ok(draft)
+}
+
+fn finish_replacing(
+    plan: &Plan<'_>,
+    at: &Name,
+    mut draft: RecordDraft,
+) -> Result<RecordDraft, Stop> {
+    draft.touch(at.tree, at.parent, plan.context.now_ns, 0);
+    match rules::is_locked(plan, &draft)? {
+        true => Err(UndoOutcome::Denied.into()),
+        false => Ok(draft),
+    }
+}
+
 /// Replaces another file by the earlier inode. This is one record, so that no refusal can leave the name missing.
 fn link(
     plan: &mut Plan<'_>,
@@ -159,16 +203,10 @@ fn link(
     if op.from != op.to || !was_linked || !is_other || same_inode(plan, restored)?.is_none() {
         return Err(UndoOutcome::Changed.into());
     }
-    need(plan, |who| who.may_name(&plan.planning, at, present))?;
-    let mut draft = RecordDraft::default();
-    plan.unmake(&mut draft, located, present)?;
+    let mut draft = without_present(plan, located)?;
     Subject { at, old }.revive(plan, &mut draft)?;
-    draft.touch(at.tree, at.parent, plan.context.now_ns, 0);
     draft.done.inode = old.entry.inode;
-    match rules::is_locked(plan, &draft)? {
-        true => Err(UndoOutcome::Denied.into()),
-        false => Ok(draft),
-    }
+    finish_replacing(plan, at, draft)
 }
 
 /// Returns the version to bring back with its inode, if the state alone proves that this makes no second entry with
