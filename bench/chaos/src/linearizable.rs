@@ -98,8 +98,8 @@ fn of_register(load: &[history::Operation], name: &str) -> Vec<Operation> {
                     Outcome::Refused(_) | Outcome::Saw { .. } => continue,
                 }
             }
-            (Act::Read { register }, Outcome::Saw { value, .. }) if register == name => {
-                (Call::Read(path(name), Ok(value.as_bytes().to_vec())), 0)
+            (Act::Read { register }, Outcome::Saw { lsn, value, .. }) if register == name => {
+                (Call::Read(path(name), Ok(value.as_bytes().to_vec())), *lsn)
             }
             _ => continue,
         };

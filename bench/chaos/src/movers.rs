@@ -10,7 +10,7 @@ use anyhow::{Context, Result, anyhow};
 use bytes::Bytes;
 use dfs_env::Task;
 use dfs_fs::{Address, Committed, Consistency, Fs, Refusal, When, WriteOptions, source_of};
-use dfs_linearizability::{Call, Operation, Shape, evidence, path};
+use dfs_linearizability::{Call, Operation, Shape, evidence, hint, path};
 use dfs_wire::v1;
 use dfs_wire::v1::mutate::Op;
 use std::sync::Arc;
@@ -182,6 +182,7 @@ impl Mover {
             _ => &self.fs,
         };
         let listed = fs.list(&address(&directory), When::Head, b"", 0).await;
+        let hint = hint(listed.as_ref().map(|page| page.lsn));
         let answer = evidence(listed.as_ref())?.map(|page| {
             let mut entries = Vec::new();
             for entry in &page.entries {
@@ -190,7 +191,7 @@ impl Mover {
             }
             entries
         });
-        Some((Call::List(path(&directory), answer), 0))
+        Some((Call::List(path(&directory), answer), hint))
     }
 }
 
@@ -284,5 +285,5 @@ fn mkdir(name: &str) -> Op {
 
 fn changed(op: Op, outcome: Result<Committed, Refusal>) -> Hinted {
     let call = Call::of_change(op, outcome.as_ref().err())?;
-    Some((call, outcome.map_or(u64::MAX, |committed| committed.lsn)))
+    Some((call, hint(outcome.as_ref().map(|committed| committed.lsn))))
 }

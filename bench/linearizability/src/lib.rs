@@ -4,6 +4,7 @@
 //! # Map
 //! - [`Operation`], [`Call`] (`operation.rs`): a request with its answer and its times, and what it says about the tree.
 //! - [`check`] (`search.rs`): searches for an order.
+//! - `ranking.rs`: chooses which change is tried first.
 //! - [`Violation`] (`violation.rs`): the first answer that no order explains, as a sentence and as a page of HTML.
 //! - `wording.rs`: describes operations and trees.
 //!
@@ -15,12 +16,13 @@
 //!
 //! Versions of entries are not known here, so a history must have no hard links and no conditions on versions.
 mod operation;
+mod ranking;
 mod search;
 #[cfg(test)]
 mod tests;
 mod violation;
 mod wording;
 
-pub use operation::{Call, Operation, Shape, evidence, path};
+pub use operation::{Call, Operation, Shape, evidence, hint, path};
 pub use search::check;
 pub use violation::Violation;

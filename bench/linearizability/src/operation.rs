@@ -19,8 +19,8 @@ pub struct Operation {
     pub start_us: u64,
     /// Taken after the answer had arrived. An operation that starts in the same µs counts as concurrent.
     pub end_us: u64,
-    /// Changes with lower hints are tried first. A good hint, such as the LSN, makes the search fast, and a wrong one
-    /// cannot change the verdict.
+    /// The LSN of the change, or the one at which a read or a refusal saw the tree; `u64::MAX` if it is not known.
+    /// Good hints make the search fast, and wrong ones cannot change the verdict.
     pub hint: u64,
     pub call: Call,
 }
@@ -60,6 +60,14 @@ pub fn evidence<T>(answer: Result<T, &Refusal>) -> Option<Result<T, Code>> {
     match answer.map_err(Refusal::code) {
         Err(code) if !ABOUT_THE_TREE.contains(&code) => None,
         answer => Some(answer),
+    }
+}
+
+/// Returns the hint of an operation from the LSN of its answer.
+pub fn hint(answer: Result<u64, &Refusal>) -> u64 {
+    match answer.unwrap_or_else(|refusal| refusal.get().lsn) {
+        0 => u64::MAX,
+        lsn => lsn,
     }
 }
 
@@ -106,6 +114,21 @@ impl Call {
         match self {
             Call::Done(op) | Call::Unknown(op) => applied(past, tree, op).ok(),
             _ => None,
+        }
+    }
+
+    /// Returns 0 if this can happen in this tree. Otherwise it is the number of wrong entries of a listing, or 1.
+    pub(crate) fn distance(&self, past: &Model, tree: &Tree) -> usize {
+        match self {
+            Call::Done(op) | Call::Unknown(op) => usize::from(applied(past, tree, op).is_err()),
+            Call::List(path, Ok(answer)) => match listed(tree, path) {
+                Ok(entries) => {
+                    let equal = entries.iter().filter(|it| answer.contains(it)).count();
+                    entries.len() + answer.len() - 2 * equal
+                }
+                Err(_) => usize::MAX,
+            },
+            _ => usize::from(!self.is_seen_in(past, tree)),
         }
     }
 

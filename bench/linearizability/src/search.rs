@@ -3,6 +3,7 @@
 //! This is the algorithm of Wing and Gong with the cache of Lowe, which Porcupine uses too. Reads and refusals change
 //! nothing, so each is placed as soon as it fits, and only changes are choices.
 use crate::operation::Operation;
+use crate::ranking::Ranking;
 use crate::violation::{Place, Row, Violation};
 use crate::wording;
 use dfs_model::{Model, Tree};
@@ -148,7 +149,9 @@ impl Search<'_> {
         if changes.len() > 1 && !self.is_new_fork(&point) {
             return false;
         }
-        changes.sort_by_key(|index| self.operations[*index].hint);
+        let open: Vec<&Operation> = point.open.iter().map(|it| self.operations[*it]).collect();
+        let ranking = Ranking::new(self.past, &point.tree, &open);
+        changes.sort_by_cached_key(|index| ranking.of(self.operations[*index]));
         for index in changes.into_iter().rev() {
             self.choices.push((point.clone(), index));
         }

@@ -226,15 +226,19 @@ fn has_order(model: &Model, tree: &Tree, left: &[&Operation]) -> bool {
     })
 }
 
-#[test]
-fn the_verdict_is_that_of_a_search_through_all_orders() {
-    let mut random: u64 = 1;
-    let mut below = |end: u64| {
+/// Returns a function that gives random numbers below its argument.
+fn dice(mut random: u64) -> impl FnMut(u64) -> u64 {
+    move |end| {
         random = random
             .wrapping_mul(6_364_136_223_846_793_005)
             .wrapping_add(1);
         (random >> 33) % end
-    };
+    }
+}
+
+#[test]
+fn the_verdict_is_that_of_a_search_through_all_orders() {
+    let mut below = dice(1);
     let model = Model::new(0, v1::Attr::default());
     let mut verdicts = [0; 2];
     for _ in 0..1_000 {
@@ -260,4 +264,52 @@ fn the_verdict_is_that_of_a_search_through_all_orders() {
         verdicts[usize::from(expected)] += 1;
     }
     assert!(verdicts.iter().all(|count| *count > 50), "{verdicts:?}");
+}
+
+/// A correct history of 24 clients, each of which renames its own directory between `a` and `b`, and of listings.
+/// In two of five rounds, no rename gets an outcome, and half of them happen. Each round overlaps the next one.
+fn history_with_outages(seed: u64) -> Vec<Operation> {
+    const CLIENTS: u64 = 24;
+    let mut below = dice(seed);
+    let model = Model::new(0, v1::Attr::default());
+    let (mut history, mut tree) = (Vec::new(), model.now().clone());
+    let names = (0..CLIENTS).map(|client| format!("a/{client}"));
+    for name in ["a".to_owned(), "b".to_owned()].into_iter().chain(names) {
+        let (call, now_us) = (done(mkdir(&name)), 2 * history.len() as u64);
+        tree = call.after(&model, &tree).unwrap();
+        history.push(during(now_us, now_us + 1, call));
+    }
+    for (round, client) in (1..=5).flat_map(|round| (0..CLIENTS).map(move |it| (round, it))) {
+        let (from, to) = [("a", "b"), ("b", "a")][1 - round as usize % 2];
+        let op = rename(&format!("{from}/{client}"), &format!("{to}/{client}"));
+        let (start_us, end_us) = (100 * round, 100 * round + 150);
+        let lsn = history.len() as u64;
+        let after = done(op.clone()).after(&model, &tree);
+        let (call, hint, happens) = match (round % 3 == 1, &after) {
+            (true, _) => (Call::Unknown(Box::new(op)), u64::MAX, below(2) == 0),
+            (false, Some(_)) => (done(op), lsn, true),
+            (false, None) => (Call::Refused(Box::new(op), Code::NotFound), lsn, false),
+        };
+        tree = after.filter(|_| happens).unwrap_or(tree);
+        let mut calls = vec![(call, hint)];
+        if below(12) == 0 {
+            let entries = tree.list(&path(to)).unwrap().into_iter();
+            let entries = entries.map(|(name, _)| (name, DIRECTORY));
+            calls.push((Call::List(path(to), Ok(entries.collect())), lsn));
+        }
+        for (call, hint) in calls {
+            let operation = during(start_us, end_us, call);
+            history.push(Operation { hint, ..operation });
+        }
+    }
+    history
+}
+
+#[test]
+fn many_changes_without_an_outcome_need_few_attempts() {
+    for seed in 0..5 {
+        let history = history_with_outages(seed);
+        let verdict = check_within(&history, None, 2 * history.len());
+        assert!(verdict.is_ok(), "seed {seed}: {}", verdict.unwrap_err());
+    }
 }

@@ -1,7 +1,7 @@
 //! Gives the history to the checker for linearizability. Reads of the past and of settings are left out.
 use crate::history::{Answer, Asked, Done, Read, What};
 use dfs_fs::{Entry, When};
-use dfs_linearizability::{Call, Operation, Shape, Violation, evidence};
+use dfs_linearizability::{Call, Operation, Shape, Violation, evidence, hint};
 use dfs_model::Model;
 use tokio::time::Instant;
 
@@ -18,9 +18,9 @@ fn operation(done: &Done, first: Instant) -> Option<Operation> {
     let (call, hint) = match &done.what {
         What::Mutation(request, outcome) => (
             Call::of_change(request.op.clone()?, outcome.as_ref().err())?,
-            outcome.as_ref().map_or(u64::MAX, |committed| committed.lsn),
+            hint(outcome.as_ref().map(|committed| committed.lsn)),
         ),
-        What::Read(read) => (call_of(read)?, 0),
+        What::Read(read) => (call_of(read)?, hint(read.answer.as_ref().map(Answer::lsn))),
     };
     Some(Operation {
         client: done.client.clone(),
