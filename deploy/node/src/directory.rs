@@ -23,8 +23,9 @@ const FORMAT: u32 = 1;
 /// The format after the first start with a master key. Builds that cannot decrypt refuse it.
 const ENCRYPTED_FORMAT: u32 = 2;
 /// Another command releases its shared lock sooner than this, even on a busy machine.
-const CHECKED_WITHIN: Duration = Duration::from_secs(5);
-const LOCK_EVERY: Duration = Duration::from_millis(10);
+pub const CHECKED_WITHIN: Duration = Duration::from_secs(5);
+/// The pause between two attempts to take the lock.
+pub const LOCK_EVERY: Duration = Duration::from_millis(10);
 const RESTORE_IDENTITY: &str = "Restore the file from a backup, or start with another, empty directory; the data is not changed";
 
 /// The permanent identity of a process. It is stored outside of its roles' directories.

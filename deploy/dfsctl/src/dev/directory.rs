@@ -2,6 +2,7 @@
 use dfs_cli::profile::Profile;
 use dfs_cli::{Exit, Failure, Outcome};
 use dfs_env::given::{expanded, variable};
+use dfs_node::directory::{CHECKED_WITHIN, LOCK_EVERY};
 use dfs_node::entries::{LOCK, remove_own};
 use serde::{Deserialize, Serialize};
 use std::ffi::OsString;
@@ -123,7 +124,15 @@ impl DevDirectory {
 
     /// Takes the lock. `None` if another process serves the directory.
     pub(crate) fn lock(&self) -> Outcome<Option<Lock>> {
-        self.lock_with(File::try_lock)
+        // Another command that checks whether a process runs holds a shared lock for a moment.
+        for _ in 0..CHECKED_WITHIN.as_millis() / LOCK_EVERY.as_millis() {
+            let lock = self.lock_with(File::try_lock)?;
+            if lock.is_some() || self.is_served()? {
+                return Ok(lock);
+            }
+            dfs_env::hold_thread(LOCK_EVERY);
+        }
+        Ok(None)
     }
 
     fn lock_with(&self, take: fn(&File) -> Result<(), TryLockError>) -> Outcome<Option<Lock>> {

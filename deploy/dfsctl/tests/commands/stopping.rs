@@ -131,13 +131,18 @@ fn a_check_by_another_command_is_not_taken_for_a_running_system() {
     let system = System::up();
     system.ok(["dev", "down"]);
     let check = File::open(system.path("dev/LOCK")).expect("it is there");
-    check.lock_shared().expect("locked");
-    assert!(system.ok(["dev", "down"]).contains("does not run"));
-    std::thread::scope(|scope| {
-        scope.spawn(|| {
-            dfs_env::hold_thread(Duration::from_secs(1));
-            check.unlock().expect("unlocked");
+    for (words, told) in [
+        (&["dev", "reset", "--dry-run"][..], "would have deleted"),
+        (&["dev", "up"], "is ready"),
+    ] {
+        check.lock_shared().expect("locked");
+        assert!(system.ok(["dev", "down"]).contains("does not run"));
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                dfs_env::hold_thread(Duration::from_secs(1));
+                check.unlock().expect("unlocked");
+            });
+            assert!(system.ok(words).contains(told));
         });
-        assert!(system.ok(["dev", "up"]).contains("is ready"));
-    });
+    }
 }
