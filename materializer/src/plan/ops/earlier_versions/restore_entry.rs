@@ -37,10 +37,12 @@ pub(crate) fn plan(
     }
     let mut draft = RecordDraft::default();
     let planned = match &located.entry {
-        _ if op.only_link => match link(plan, op, &located, restored) {
-            Err(Stop::Skipped(_)) => Ok(()),
-            linked => linked.map(|linked| draft = linked),
-        },
+        _ if op.only_link => {
+            if op.from == op.to {
+                draft = link(plan, &located, restored)?.unwrap_or_default();
+            }
+            Ok(())
+        }
         Some(present) => {
             let old = &restored.old.entry;
             let present = with_own_time(plan, located.tree, present.value.clone())?;
@@ -57,9 +59,12 @@ pub(crate) fn plan(
                 at: &Name::of(&located),
                 old: &restored.old,
             };
-            match replace(plan, &located, &present, restored) {
-                Err(Stop::Skipped(_)) => change(plan, &mut draft, &subject, &present),
-                replaced => replaced.map(|replaced| draft = replaced),
+            match replace(plan, &located, restored)? {
+                Some(replaced) => {
+                    draft = replaced;
+                    Ok(())
+                }
+                None => change(plan, &mut draft, &subject, &present),
             }
         }
         None => {
@@ -150,63 +155,63 @@ fn add(
     Ok(())
 }
 
-/// Makes the entry with a new inode, so that the present file stays unchanged for its earlier names.
+/// Makes the entry with a new inode, if the present file must stay unchanged for its earlier names.
 fn replace(
     plan: &mut Plan<'_>,
     located: &Located,
-    present: &EntryValue,
     restored: &Restored,
-) -> Result<RecordDraft, Stop> {
-    if restored.once_linked != Some(present.inode) {
-        return Err(UndoOutcome::Moved.into());
-    }
+) -> Result<Option<RecordDraft>, Unplanned> {
+    let is_needed = |it: &&EntryValue| restored.once_linked == Some(it.inode);
+    let Some(present) = located.entry.as_ref().map(|it| &it.value).filter(is_needed) else {
+        return Ok(None);
+    };
     let (at, old) = (&Name::of(located), &restored.old);
-    let mut draft = without_present(plan, located)?;
-    draft.done.inode = add_new(plan, &mut draft, &Subject { at, old })?;
-    finish_replacing(plan, at, draft)
+    replacing(plan, located, present, |plan, draft| {
+        add_new(plan, draft, &Subject { at, old })
+    })
 }
 
-/// Begins a record that replaces the entry at a name.
-fn without_present(plan: &Plan<'_>, located: &Located) -> Result<RecordDraft, Stop> {
-    let present = &located.entry.as_ref().ok_or(UndoOutcome::Moved)?.value;
-    need(plan, |who| {
-        who.may_name(&plan.planning, &Name::of(located), present)
-    })?;
-    let mut draft = RecordDraft::default();
-    plan.unmake(&mut draft, located, present)?;
-    Ok(draft)
-}
-
-fn finish_replacing(
-    plan: &Plan<'_>,
-    at: &Name,
-    mut draft: RecordDraft,
-) -> Result<RecordDraft, Stop> {
-    draft.touch(at.tree, at.parent, plan.context.now_ns, 0);
-    match rules::is_locked(plan, &draft)? {
-        true => Err(UndoOutcome::Denied.into()),
-        false => Ok(draft),
-    }
-}
-
-/// Replaces another file by the earlier inode. This is one record, so that no refusal can leave the name missing.
+/// Replaces another file by the earlier inode, if that had several names.
 fn link(
     plan: &mut Plan<'_>,
-    op: &v1::RestoreEntry,
     located: &Located,
     restored: &Restored,
-) -> Result<RecordDraft, Stop> {
-    let (at, old) = (&Name::of(located), &restored.old);
-    let present = &located.entry.as_ref().ok_or(UndoOutcome::Moved)?.value;
-    let was_linked = old.entry.links > 1 && old.entry.kind() != v1::Kind::Directory;
-    let is_other = present.inode != old.entry.inode && present.kind == old.entry.kind;
-    if op.from != op.to || !was_linked || !is_other || same_inode(plan, restored)?.is_none() {
-        return Err(UndoOutcome::Changed.into());
-    }
-    let mut draft = without_present(plan, located)?;
-    Subject { at, old }.revive(plan, &mut draft)?;
-    draft.done.inode = old.entry.inode;
-    finish_replacing(plan, at, draft)
+) -> Result<Option<RecordDraft>, Unplanned> {
+    let earlier = &restored.old.entry;
+    let was_linked = earlier.links > 1 && earlier.kind() != v1::Kind::Directory;
+    let fits =
+        |it: &&EntryValue| was_linked && it.inode != earlier.inode && it.kind == earlier.kind;
+    let Some(present) = located.entry.as_ref().map(|it| &it.value).filter(fits) else {
+        return Ok(None);
+    };
+    let at = &Name::of(located);
+    replacing(plan, located, present, |plan, draft| {
+        let old = same_inode(plan, restored)?.ok_or(UndoOutcome::Changed)?;
+        Subject { at, old }.revive(plan, draft)?;
+        Ok(earlier.inode)
+    })
+}
+
+/// Replaces the present entry by the inode that `make` adds. This is one record, so that no refusal can leave the name
+/// missing. Returns `None` if a step is not possible or not allowed.
+fn replacing(
+    plan: &mut Plan<'_>,
+    located: &Located,
+    present: &EntryValue,
+    make: impl FnOnce(&mut Plan<'_>, &mut RecordDraft) -> Result<u64, Stop>,
+) -> Result<Option<RecordDraft>, Unplanned> {
+    let (at, mut draft) = (Name::of(located), RecordDraft::default());
+    let made = need(plan, |who| who.may_name(&plan.planning, &at, present)).and_then(|()| {
+        plan.unmake(&mut draft, located, present)?;
+        make(plan, &mut draft)
+    });
+    draft.done.inode = match made {
+        Ok(inode) => inode,
+        Err(Stop::Skipped(_)) => return Ok(None),
+        Err(Stop::Unplanned(unplanned)) => return Err(unplanned),
+    };
+    draft.touch(at.tree, at.parent, plan.context.now_ns, 0);
+    Ok((!rules::is_locked(plan, &draft)?).then_some(draft))
 }
 
 /// Returns the version to bring back with its inode, if the state alone proves that this makes no second entry with
