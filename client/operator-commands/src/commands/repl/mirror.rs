@@ -7,7 +7,7 @@ pub(super) mod rewind;
 mod streams;
 pub(super) mod verify;
 
-use super::peer_files::PeerFiles;
+use super::peer_files::{PeerFiles, warn_of_expiry};
 use crate::commands::encrypt;
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
@@ -134,6 +134,7 @@ impl CreateArgs {
                 advice,
             ));
         }
+        Box::pin(warn_of_expiry(call, &peer.fs, &source)).await;
         let mirror = v1::Mirror {
             name: self.name.clone(),
             source: Some(source),

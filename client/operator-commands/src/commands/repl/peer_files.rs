@@ -1,7 +1,10 @@
 //! The flags with which the materializers of a cluster sign in to another one.
+use dfs_cli::calendar;
+use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::options::local_path;
 use dfs_cli::quote::for_shell;
+use dfs_fs::Fs;
 use dfs_wire::v1;
 use serde_json::Value;
 use std::path::PathBuf;
@@ -48,6 +51,23 @@ impl PeerFiles {
             secret_key_file: file(&self.peer_secret_key_file)?,
             certificate_file: file(&self.peer_certificate)?,
         })
+    }
+}
+
+/// Warns if the access key has a lifetime, because it is never renewed. A failed read only omits the warning.
+pub(super) async fn warn_of_expiry(call: &Call, signed_in: &Fs, peer: &v1::PeerCluster) {
+    if peer.access_key.is_empty() {
+        return;
+    }
+    let access = Box::pin(signed_in.access()).await.unwrap_or_default();
+    let mut keys = access.keys.iter();
+    if let Some(key) = keys.find(|it| it.id == peer.access_key && it.expires_us != 0) {
+        call.messages.warning(&format!(
+            "warning: the access key {} expires at {}, and the replication fails from then on\n  \
+             do: give it another key before that; dfsctl key create makes one that does not expire",
+            key.id,
+            calendar::format(key.expires_us)
+        ));
     }
 }
 

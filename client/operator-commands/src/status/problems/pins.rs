@@ -138,7 +138,7 @@ fn first_step(pin: &v1::NamedPin) -> String {
         ),
         Some(settings) if settings.runner == 0 => {
             format!(
-                "it is paused, so resume it: dfsctl repl resume {}",
+                "it is paused: check its dfsctl repl run if you use one, or let the cluster run it: dfsctl repl resume {}",
                 pin.name
             )
         }

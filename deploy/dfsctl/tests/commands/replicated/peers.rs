@@ -1,5 +1,6 @@
 //! Tests the commands of a stream when they name a wrong or a silent cluster.
 use super::{arrives, ok, put, two_systems};
+use crate::mirrors::{require_security, signed_in_as};
 use crate::system::{System, until};
 
 #[test]
@@ -40,4 +41,36 @@ fn a_resume_warns_if_the_target_is_silent() {
         let warning = "sends nothing yet: the target at";
         (said.code == 0 && said.stderr.contains(warning)).then_some(())
     });
+}
+
+#[test]
+fn a_key_that_expires_gets_a_warning() {
+    let (system, other) = two_systems();
+    let at = ok(&other, "dev up -o name");
+    require_security(&system);
+    require_security(&other);
+    let lasting = signed_in_as(&other, "admin");
+    let flags = lasting.replace("--peer-", "--");
+    ok(&system, &format!("profile add boss {} {flags}", at.trim()));
+    let key = other.json("key create --lifetime 1h");
+    let secret = other.write("short", key["secret_key"].as_str().expect("a secret"));
+    let ca = lasting.split(" --peer-access-key").next().expect("a CA");
+    let id = key["access_key"].as_str().expect("an id");
+    let short = format!(
+        "{ca} --peer-access-key {id} --peer-secret-key-file {}",
+        secret.display()
+    );
+    for command in [
+        format!("repl create mirror west --peer {} --dry-run", at.trim()),
+        "repl create stream demo /demo boss:/demo --dry-run".to_owned(),
+    ] {
+        for (flags, warns) in [(&short, true), (&lasting, false)] {
+            let said = system.run(format!("{command} {flags}").split(' ')).stderr;
+            assert_eq!(
+                said.contains(&format!("key {id} expires at")),
+                warns,
+                "{said}"
+            );
+        }
+    }
 }

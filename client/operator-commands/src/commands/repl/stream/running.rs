@@ -1,5 +1,5 @@
 //! `dfsctl repl pause|resume`: says whether the primary of the source runs a stream.
-use super::super::peer_files::PeerFiles;
+use super::super::peer_files::{PeerFiles, warn_of_expiry};
 use super::{number_of, other_cluster, settings};
 use crate::status::streams;
 use dfs_cli::call::Call;
@@ -51,7 +51,10 @@ pub(super) async fn way_to(
         }
     };
     let refusal = match Box::pin(trying).await {
-        Ok(fs) => return Ok((peer, fs)),
+        Ok(fs) => {
+            Box::pin(warn_of_expiry(call, &fs, &peer)).await;
+            return Ok((peer, fs));
+        }
         Err(refusal) => refusal,
     };
     let why = refusal.to_string();
