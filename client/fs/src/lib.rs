@@ -56,8 +56,8 @@
 //! - F16 A stream that a refusal stops notes this in the pin of its target, whose users can see it there. Until it has sent
 //!   another change, it sends each one alone, and asks for the limits first. So a quota or a lock gets no bytes again.
 //!   A stream that can never be opened again notes this too, unless its source is a copy of the original cluster.
-//! - F17 If one record replaces a file by one that is new to the stream, as a put of S3 does, so does one record of the other
-//!   cluster. So the name has the old file there until the new bytes have arrived.
+//! - F17 If one record removes or moves a file, and gives its name to one that is new to the stream, as a put of S3 does, so
+//!   does one record of the other cluster. So the name has the old file there until the new bytes have arrived.
 //! - F18 After an outage has interrupted a large write of a stream, its next attempts append their extents to a file without a
 //!   name, and make their step by a copy of it, unless the directory keeps no history. That file ends with its session, but its
 //!   versions stay for the retention. So a later attempt copies the last version by reference, and sends the rest. Only the

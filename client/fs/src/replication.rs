@@ -8,6 +8,7 @@
 //! - `backlog.rs`: the changes that wait; `spool.rs`: keeps most of them on a disk
 //! - `nodes.rs`: the rows that say which inodes are the same entry, and where they are
 //! - `names.rs`, `obstacles.rs`, `contents.rs`: decide the next write for a change; `ahead.rs`: reads for them
+//! - `successors.rs`: replaces a file in one record
 //! - `objects.rs`: adds what S3 knows about an entry to such a write
 //! - `hidden.rs`: leaves `.s3` to the owner of each bucket; `versions.rs`: keeps two versions that meet at one key
 //! - `locks.rs`: lets a version with an object lock keep its place in a conflict
@@ -41,6 +42,7 @@ mod run;
 mod saving;
 mod spool;
 mod stop;
+mod successors;
 mod transfer;
 mod versions;
 mod write;
@@ -577,6 +579,7 @@ impl Stream {
             self.attempt = attempt;
             let (changed, completes) = (write.side, write.completes);
             let (directories, renamed) = (write.directories(), write.renamed());
+            let displaces = write.displaced.is_some();
             match Box::pin(self.write(write, side, change)).await {
                 Ok(lsn) => {
                     Box::pin(self.read_after(changed, lsn, side, completes.into())).await?;
@@ -589,6 +592,9 @@ impl Stream {
                     }
                 }
                 Err(refusal) if is_outdated(&refusal) => {
+                    if displaces {
+                        self.end_mut(changed).note_undisplaced(&refusal);
+                    }
                     Box::pin(self.end(changed).check_version()).await?;
                     self.attempt.refusals += 1;
                     self.attempt.has_given_object = false;

@@ -1,5 +1,5 @@
 //! The bounds of the steps of a replication stream, and the keys of its rows (FOLD-V1).
-use crate::v1::{NamedPinKind, PinId, StreamKey, StreamRow};
+use crate::v1::{NamedPinKind, Path, PinId, StreamKey, StreamPlace, StreamRow};
 
 /// Stands for the inode of the entry that a request makes. No inode has its highest bit set.
 pub const MADE: u64 = u64::MAX;
@@ -13,6 +13,17 @@ pub const EXPECTED_MAX: usize = 2;
 impl PinId {
     pub fn of_stream(name: &str) -> PinId {
         PinId::new(NamedPinKind::Stream, name)
+    }
+}
+
+impl StreamPlace {
+    /// Streams replicate only the main tree.
+    pub fn to_path(&self) -> Path {
+        Path {
+            tree: 0,
+            base_inode: self.parent,
+            path: self.name.clone(),
+        }
     }
 }
 

@@ -192,11 +192,8 @@ impl v1::Mutate {
             // FOLD-V2: a step of a stream also moves a pin, and checks entries, even if it changes no file.
             (Scope::Paths(mut paths) | Scope::WithControl(mut paths), Some(step)) => {
                 let places = step.expected.iter().filter_map(|it| it.place.as_ref());
-                paths.extend(places.map(|place| v1::Path {
-                    tree: 0,
-                    base_inode: place.parent,
-                    path: place.name.clone(),
-                }));
+                let aside = step.displaced.iter().filter_map(|it| it.to.as_ref());
+                paths.extend(places.chain(aside).map(v1::StreamPlace::to_path));
                 Scope::WithControl(paths)
             }
             (scope, _) => scope,

@@ -61,8 +61,14 @@ impl RecordDraft {
         self.push(Kind::ParentTouched(touched));
     }
 
-    pub(crate) fn begins_by_removing(&self, parent: u64, name: &[u8]) -> bool {
-        matches!(self.mutations.first(), Some(Kind::Removed(it)) if it.parent == parent && it.name == name)
+    pub(crate) fn begins_by_vacating(&self, parent: u64, name: &[u8]) -> bool {
+        match self.mutations.first() {
+            Some(Kind::Removed(it)) => it.parent == parent && it.name == name,
+            Some(Kind::Moved(it)) => {
+                it.from_parent == parent && it.from_name == name && it.to_parent != parent
+            }
+            _ => false,
+        }
     }
 
     /// Notes the extents that this record adds or removes.

@@ -277,3 +277,37 @@ fn a_creation_replaces_only_the_file_that_it_expects_also_in_a_full_directory() 
     assert_ne!(alone.stat("f").unwrap().inode, inode);
     assert_eq!(alone.stat("").unwrap().children, 1);
 }
+
+#[test]
+fn a_step_displaces_only_the_file_that_it_has_seen_and_replaces_no_other() {
+    let (mut alone, version) = with_stream();
+    alone.act(make("taken")).unwrap();
+    let seen_lsn = alone.act(put("f", inline(b"old"))).unwrap();
+    let inode = alone.stat("f").unwrap().inode;
+    let mut displace = |inode, seen_lsn, to| {
+        let create = Op::Commit(v1::Commit {
+            path: crate::alone::path("f"),
+            mode: v1::CommitMode::Create as i32,
+            ..v1::Commit::default()
+        });
+        let from = Some(v1::StreamEntry {
+            place: place("f"),
+            inode,
+        });
+        let to = place(to);
+        let step = v1::StreamStep {
+            displaced: Some(v1::StreamMove { from, to }),
+            seen_lsn,
+            ..step(version)
+        };
+        apply(&mut alone, create, step).map(drop)
+    };
+    assert_eq!(displace(inode + 1, seen_lsn, "g"), Err(Code::Conflict));
+    assert_eq!(displace(inode, seen_lsn - 1, "g"), Err(Code::Conflict));
+    assert_eq!(displace(inode, seen_lsn, "taken"), Err(Code::Conflict));
+    assert_eq!(displace(inode, seen_lsn, "f"), Err(Code::Conflict));
+    assert_eq!(displace(inode, seen_lsn, "g"), Ok(()));
+    assert_eq!(alone.stat("g").unwrap().inode, inode);
+    assert_ne!(alone.stat("f").unwrap().inode, inode);
+    assert_eq!(alone.stat("").unwrap().children, 3);
+}

@@ -161,15 +161,13 @@ impl Fs {
     ) -> Result<(), Refusal> {
         commit.content = Some(v1::Content::of_holes(size));
         // FS-F17: without its step, such a creation would only find that the name is taken.
-        if self
-            .stream_step
-            .as_ref()
-            .is_some_and(|it| !it.step.expected.is_empty())
-        {
+        let step = self.stream_step.as_ref();
+        if step.is_some_and(|it| !it.step.expected.is_empty()) {
             commit.set_mode(v1::CommitMode::Replace);
         }
         let trial = Fs {
-            stream_step: None,
+            // A file that moves away keeps its bytes, so no replacement can stand for that step.
+            stream_step: step.filter(|it| it.step.displaced.is_some()).cloned(),
             ..self.with_dry_run(true)
         };
         trial.mutate(at, mutate::Op::Commit(commit)).await.map(drop)

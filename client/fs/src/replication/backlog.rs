@@ -82,7 +82,7 @@ pub(super) struct Change {
     pub(super) is_link: bool,
     /// The file that a rename has replaced, or 0. Its removal is the next change.
     pub(super) replaced: u64,
-    /// The entry that enters the directory under the removed name, or 0. Its creation is the next change.
+    /// The entry that enters the directory under the lost name, or 0. Its creation is the next change.
     pub(super) successor: u64,
     /// Unless it is empty, only these bytes were written.
     pub(super) written: Vec<Range<u64>>,

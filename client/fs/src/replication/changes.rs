@@ -439,7 +439,6 @@ fn add_move(lsn: u64, moved: Move, items: &mut Vec<Item>) {
     if let Some(Item::One(last)) = items.last_mut()
         && moved.from.is_none()
         && !leaves
-        && last.to.is_none()
         && last.from == moved.to
     {
         last.successor = moved.inode;

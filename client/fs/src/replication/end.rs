@@ -6,6 +6,7 @@ use bytes::Bytes;
 use dfs_wire::v1::{FeedCursor, PinId, PinState, StreamPlace};
 use dfs_wire::{Code, Refusal, v1};
 use prost::Message;
+use tokio::time::Instant;
 
 use super::backlog::Backlog;
 use super::explain::{advice, diff_command, lost};
@@ -37,6 +38,8 @@ pub(super) struct End {
     pub(super) known: BTreeMap<Lookup, Option<Entry>>,
     /// The last record that was read and may have changed the path of a directory; 0: there is none.
     pub(super) renamed_lsn: u64,
+    /// Until then, the cluster is taken for a build that cannot displace a file (FS-F17).
+    pub(super) older_until: Option<Instant>,
     /// The feed continues here, at the beginning of a record.
     unread: FeedCursor,
     /// Since the pin was moved, changes were handled, or changes that are not sent were passed.
@@ -109,6 +112,7 @@ impl End {
             backlog: Backlog::new(Spool::new(fs.env().clone(), options)),
             known: BTreeMap::new(),
             renamed_lsn: 0,
+            older_until: None,
             unread: cursor,
             has_news: false,
             has_passed: false,

@@ -115,13 +115,11 @@ impl<'a> Decision<'a> {
         {
             entry.children = 0;
         }
-        if change.successor != 0
-            && let Some(write) = Box::pin(self.replacement(&own, &partner, change)).await?
-        {
+        if let Some(write) = Box::pin(self.replacement(&own, &partner, change)).await? {
             return Ok(write);
         }
         if let Some(write) = Box::pin(self.names(&own, &partner, change)).await? {
-            return Ok(write);
+            return Box::pin(self.with_successor(write, &partner, change)).await;
         }
         // The removal of this file will lose. Its last writes must not replace bytes that only the partner has.
         if own.entry.is_none() && partner.waiting.latest_us.is_some() && partner.has_passed_bytes()
@@ -143,31 +141,6 @@ impl<'a> Decision<'a> {
             return Ok(self.with_object(write, &own, &partner, change));
         }
         Ok(write)
-    }
-
-    /// FS-F17: returns the write that removes the partner and makes the successor. `None`: each needs a record of its own.
-    async fn replacement(
-        &self,
-        own: &Node,
-        partner: &Node,
-        change: &Change,
-    ) -> Result<Option<Write>, Refusal> {
-        if let (Some(place), [to]) = (&change.from, &partner.row.places[..])
-            && own.entry.is_none()
-            && partner.waiting.latest_us.is_none()
-            && !partner.is_directory()
-            && self.same_place(own.side, place).await?.as_ref() == Some(to)
-            && self.partner(own.side, change.successor).await?.is_none()
-            && let successor = self.node(own.side, change.successor).await?
-            && (!self.attempt.sends_present || successor.row.places.contains(place))
-            && let Some(version) = self.version(&successor, Some(place), change.lsn()).await?
-            && self.can_replace_by(&version)
-        {
-            let mut write = self.creation_over(partner, to, successor, version);
-            write.rows.push(own.row.clone());
-            return Ok(Some(write));
-        }
-        Ok(None)
     }
 
     /// Makes the entry in the other cluster, which has never had it or has removed it.

@@ -72,6 +72,15 @@ impl Stream {
         Ok(found.map(|(here, _)| here.name))
     }
 
+    /// Returns the name of a one-way stream whose target is in, at or above this address. Its source gets no change from there.
+    pub async fn one_way_into(fs: &Fs, at: &Address) -> Result<Option<String>, Refusal> {
+        let found = Box::pin(existing(fs)).await?.into_iter().find(|it| {
+            let is_there = it.top.tree() == at.tree() && overlap(it.top.path(), at.path());
+            is_there && only_receives(&it.settings)
+        });
+        Ok(found.map(|it| it.name))
+    }
+
     /// Returns the names of a stream of `source` and of one of `target`, if both directories are also replicated with
     /// further clusters. Only then can a stream between them close a ring of three or more clusters.
     pub async fn possible_ring(

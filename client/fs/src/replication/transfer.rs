@@ -150,7 +150,12 @@ impl Stream {
             mode: to.mode as i32,
             ..v1::Commit::default()
         };
-        only_limits(Box::pin(to.fs.try_commit(&at, commit, version.entry.size)).await)
+        let displaces = (to.fs.stream_step.as_ref()).is_some_and(|it| it.step.displaced.is_some());
+        match Box::pin(to.fs.try_commit(&at, commit, version.entry.size)).await {
+            // An older build would refuse the write for the same reason.
+            Err(refusal) if displaces && refusal.code() == Code::Exists => Err(refusal),
+            tried => only_limits(tried),
+        }
     }
 
     /// Writes ranges of a version into a file that has all its other bytes.

@@ -80,6 +80,8 @@ pub(super) struct Write {
     pub(super) action: Action,
     /// The entry at the place, and the one that a rename replaces.
     pub(super) expected: Vec<v1::StreamEntry>,
+    /// The file that a creation moves out of its place.
+    pub(super) displaced: Option<v1::StreamMove>,
     pub(super) access: Option<v1::StreamAccess>,
     /// The new value of its attribute `dfs.object`.
     pub(super) object: Option<v1::ObjectInfo>,
@@ -112,6 +114,7 @@ impl Write {
             place: StreamPlace::default(),
             action: Action::Note,
             expected: Vec::new(),
+            displaced: None,
             access: None,
             object: None,
             rows,
@@ -151,7 +154,10 @@ impl Write {
         match &self.action {
             Action::Note => Vec::new(),
             Action::Rename { to } | Action::Link { to } => vec![self.place.parent, to.parent],
-            _ => vec![self.place.parent],
+            _ => {
+                let aside = self.displaced.iter().filter_map(|it| it.to.as_ref());
+                aside.chain([&self.place]).map(|it| it.parent).collect()
+            }
         }
     }
 
@@ -160,7 +166,7 @@ impl Write {
     pub(super) fn renamed(&self) -> Option<(Side, u64)> {
         match (&self.action, &self.expected[..]) {
             (Action::Rename { .. }, [moved]) => Some((self.side, moved.inode)),
-            _ => None,
+            _ => Some((self.side, self.displaced.as_ref()?.from.as_ref()?.inode)),
         }
     }
 
@@ -184,7 +190,9 @@ impl Write {
     }
 
     fn replaces(&self) -> bool {
-        self.expected.len() > 1 || matches!(self.action, Action::Fill { .. } | Action::Remove)
+        self.expected.len() > 1
+            || self.displaced.is_some()
+            || matches!(self.action, Action::Fill { .. } | Action::Remove)
     }
 }
 
@@ -430,6 +438,7 @@ impl Stream {
             seen_lsn: if is_strict { end.seen_lsn() } else { u64::MAX },
             access: write.access.clone(),
             object,
+            displaced: write.displaced.clone(),
             directories: write.directories(),
             top: end.top_inode,
             follows: turn.follows.clone(),

@@ -226,7 +226,7 @@ impl Plan<'_> {
         at: &Located,
         mut entry: EntryValue,
     ) -> Result<(), Unplanned> {
-        if at.entry.is_none() && !draft.begins_by_removing(at.parent, &at.name) {
+        if at.entry.is_none() && !draft.begins_by_vacating(at.parent, &at.name) {
             place::check(self, operation, at)?;
         }
         if self.has_default_owner {

@@ -52,10 +52,22 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::Rename) -> Result<Planned, Unpl
             place::check_entries(plan, operation, &to)?;
         }
     }
-    draft.exempt.moves_versions = stream_version::is_kept(plan, &entry, &from, &to)?;
-    draft.push(Kind::Moved(moved(&from, &to, &entry)));
-    touch_parents(plan, &mut draft, &from, &to, replaced.is_some());
+    add_move(plan, &mut draft, &entry, &from, &to)?;
     plan.finish(operation, draft)
+}
+
+/// Adds the move of an entry. The draft must already remove the entry at `to`, if there is one.
+pub(super) fn add_move(
+    plan: &Plan<'_>,
+    draft: &mut RecordDraft,
+    entry: &EntryValue,
+    from: &Located,
+    to: &Located,
+) -> Result<(), Unplanned> {
+    draft.exempt.moves_versions = stream_version::is_kept(plan, entry, from, to)?;
+    draft.push(Kind::Moved(moved(from, to, entry)));
+    touch_parents(plan, draft, from, to, to.entry.is_some());
+    Ok(())
 }
 
 /// Returns whether this is the same place, or another name of the same inode.

@@ -1,5 +1,5 @@
 //! Adds the step of a replication stream to the plan of any change (FOLD-V2), and removes the rows of a stream (FOLD-V1).
-use super::{Plan, check_mode, set_xattr, stream_object};
+use super::{Plan, check_mode, place, rename, set_xattr, stream_object};
 use crate::control::placing;
 use crate::fold::kinds::xattrs_after;
 use crate::plan::draft::RecordDraft;
@@ -40,24 +40,50 @@ pub(super) fn is_top(plan: &Plan<'_>, tree: u64, directory: u64) -> Result<bool,
     Ok(streams.iter().any(|pin| pin.path == path))
 }
 
-/// Removes the file at a place if the request is a step that expects it there, and creates another one.
+/// Removes or displaces the file at a place, if the request is a step that expects it there and creates another one.
 pub(super) fn vacate(
     plan: &mut Plan<'_>,
     mode: v1::CommitMode,
     at: &mut Located,
     draft: &mut RecordDraft,
 ) -> Result<(), Unplanned> {
+    // EXISTS would tell the stream that this build cannot displace a file.
+    if let Some(step) = plan.stream.filter(|it| it.displaced.is_some()) {
+        check_expected(plan, step)?;
+    }
     if let Some(step) = plan.stream.filter(|_| mode == v1::CommitMode::Create)
         && let Some(old) = at.entry.as_ref().map(|row| &row.value)
-        && step.expected.iter().any(|it| it.inode == old.inode)
+        && expected(step).any(|it| it.inode == old.inode)
         && old.kind() != v1::Kind::Directory
         && at.stays().is_none()
     {
-        plan.unmake(draft, at, old)?;
-        draft.touch(at.tree, at.parent, plan.context.now_ns, -1);
+        if let Some(to) = step.displaced.as_ref().and_then(|it| it.to.as_ref()) {
+            let to = free_place(plan, to)?;
+            rename::add_move(plan, draft, old, at, &to)?;
+        } else {
+            plan.unmake(draft, at, old)?;
+            draft.touch(at.tree, at.parent, plan.context.now_ns, -1);
+        }
         at.entry = None;
     }
     Ok(())
+}
+
+fn expected(step: &v1::StreamStep) -> impl Iterator<Item = &v1::StreamEntry> {
+    let displaced = step.displaced.iter().filter_map(|it| it.from.as_ref());
+    step.expected.iter().chain(displaced)
+}
+
+/// Refuses a place that cannot get a new entry.
+fn free_place(plan: &Plan<'_>, place: &v1::StreamPlace) -> Result<Located, Unplanned> {
+    let (verb, path) = ("move to", &place.to_path());
+    let operation = Operation { verb, path };
+    let found = plan.locate(operation)?;
+    if found.entry.is_some() || found.stays().is_some() {
+        return Err(operation.refuse(Code::Conflict, "it already exists").into());
+    }
+    place::check(plan, operation, &found)?;
+    Ok(found)
 }
 
 pub(super) fn add(
@@ -130,7 +156,7 @@ fn check_expected(plan: &Plan<'_>, step: &v1::StreamStep) -> Result<(), Unplanne
             return Err(Refusal::new(Code::Conflict, WHAT, why).into());
         }
     }
-    for expected in &step.expected {
+    for expected in expected(step) {
         let place = expected.place.clone().unwrap_or_default();
         let found = plan.planning.entry(0, place.parent, &place.name)?;
         if !found.is_some_and(|row| row.value.inode == expected.inode && row.lsn <= step.seen_lsn) {

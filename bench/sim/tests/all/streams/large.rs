@@ -46,7 +46,7 @@ impl Site {
         self.run_all(&format!("rm {PIECES}")).await;
     }
 
-    async fn limit(&self, bytes: u64) {
+    pub(super) async fn limit(&self, bytes: u64) {
         let limits = v1::QuotaChange {
             entries_max: None,
             bytes_max: Some(bytes),
@@ -71,7 +71,7 @@ impl Site {
         both[0] == both[1]
     }
 
-    async fn stored_extents(&self) -> u64 {
+    pub(super) async fn stored_extents(&self) -> u64 {
         let units = Box::pin(self.fs.status()).await.unwrap().units;
         units.into_iter().map(|(_, it)| it.unwrap().extents).sum()
     }

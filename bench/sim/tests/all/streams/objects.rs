@@ -255,6 +255,37 @@ fn both_ends_have_the_same_objects_after_a_conflict() {
     });
 }
 
+/// FS-F17
+#[test]
+fn a_key_with_versions_is_never_missing_while_puts_arrive() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        for is_two_way in [false, true] {
+            let sites = versioned_sites(&clients, &format!("present-{is_two_way}")).await;
+            let ([source, target], mut stream) = (&sites, create(&sites, is_two_way).await);
+            source
+                .s3_all("PUT k 1, mkdir p, mode p 700, PUT p/k 1")
+                .await;
+            drain_objects(&mut stream, &sites).await;
+            let before = target.events().await.len();
+            source.s3_all("PUT k 2").await;
+            drain_objects(&mut stream, &sites).await;
+            // Each of these versions has moved on, or is gone, when its put is sent.
+            let waiting = "PUT k 3, PUT p/k 2, PUT k 4, PUT k 5, DELETE k first, PUT p/k 3";
+            source.s3_all(waiting).await;
+            let versions = drain_objects(&mut stream, &sites).await;
+            assert_eq!(versions, "k=4: k=3: k=2: k=1: p/=d41: p/k=3: p/k=2: p/k=1:");
+            for event in &target.events().await[before..] {
+                for key in ["k", "p/k"] {
+                    let (at, when) = (target.at(key), When::Lsn(event.lsn));
+                    let found = Box::pin(target.fs.stat(&at, when)).await;
+                    assert!(found.is_ok(), "{key} after {event:?}");
+                }
+            }
+        }
+    });
+}
+
 #[test]
 fn two_versions_that_meet_are_both_kept() {
     quiet_with(1, |processes, clients| async move {

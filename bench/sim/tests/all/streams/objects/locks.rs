@@ -348,3 +348,40 @@ fn random_versions_of_locked_buckets_converge() {
         });
     }
 }
+
+/// FS-F16, FS-F17
+#[test]
+fn a_put_above_a_quota_leaves_the_locked_version_current_and_sends_its_bytes_once() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = versioned_sites(&clients, "refused").await;
+        let (mut stream, [source, target]) = (create(&sites, false).await, &sites);
+        source.s3_all("PUT k 1, PUT k 2").await;
+        drain_objects(&mut stream, &sites).await;
+        target.allow_locks().await;
+        target.hold("k").await;
+        target.limit(1000).await;
+        let before = target.versions().await;
+
+        let (at, bytes) = (source.key("k"), dfs_fs::source_of(vec![b'x'; 100_000]));
+        let content = Box::pin(source.fs.store_object(&at, bytes, None)).await;
+        let put = Change::Put(v1::PutObject {
+            etag: "3".into(),
+            details: "large".into(),
+            ..v1::PutObject::default()
+        });
+        let putting = source.fs.change_object(&at, put, None, content.ok());
+        Box::pin(putting).await.unwrap();
+        let mut stored = BTreeSet::new();
+        for _ in 0..3 {
+            let refusal = Box::pin(stream.advance(10)).await.unwrap_err();
+            assert_eq!(refusal.state_cause(), v1::StateCause::QuotaExceeded);
+            assert_eq!(target.versions().await, before);
+            stored.insert(target.stored_extents().await);
+            stream = crate::streams::open(&sites).await;
+        }
+        assert_eq!(stored.len(), 1, "{stored:?}");
+        target.limit(1 << 20).await;
+        assert_eq!(drain_objects(&mut stream, &sites).await, "k=3: k=2: k=1:");
+    });
+}
