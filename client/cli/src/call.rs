@@ -131,12 +131,16 @@ impl Call {
         {
             self.messages.warning(&note);
         }
+        self.tell_undo();
+        self.exit.worst()
+    }
+
+    pub(crate) fn tell_undo(&self) {
         let current = || self.connections.named(None).ok().flatten();
         let recorded = self.output.operations.recorded();
         if let Some(line) = self.undoing.take_advice(&self.options, &recorded, current) {
             self.messages.note(&line);
         }
-        self.exit.worst()
     }
 
     /// Runs `one` for each item. It continues after a failure, but stops if the reader of the output has gone.

@@ -3,12 +3,14 @@ use crate::connections::advice::has_plain_command;
 use crate::exit::Exit;
 use crate::failure::{Failure, Unusable};
 use crate::json::API_VERSION;
+use crate::moment::Moment;
 use crate::options::GlobalOptions;
+use dfs_fs::When;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 /// Prints a line on standard error. If that fails (its disk is full), nobody could read an error either.
 pub fn say(line: &str) {
@@ -26,6 +28,8 @@ pub struct Messages {
     heading: Mutex<Option<String>>,
     /// The last address with a moment, rewritten so that its `@` belongs to the name.
     without_moment: Mutex<Option<String>>,
+    /// The first moment that was given as a duration, and its LSN.
+    relative_moment: OnceLock<(Moment, u64)>,
     /// Used if errors have the format of another program.
     id_printed: AtomicBool,
     /// The last message about waiting. All lines of a batch share it, so that it is printed once.
@@ -51,6 +55,7 @@ impl Messages {
             verb: Mutex::new("use"),
             heading: Mutex::default(),
             without_moment: Mutex::default(),
+            relative_moment: OnceLock::new(),
             id_printed: AtomicBool::new(false),
             waiting: Arc::default(),
             is_wait_explained: AtomicBool::new(false),
@@ -172,6 +177,17 @@ impl Messages {
     /// Sets the verb after `cannot` in failures.
     pub fn set_verb(&self, verb: &'static str) {
         *locked(&self.verb) = verb;
+    }
+
+    /// Notes the LSN of a moment. A duration means another one when the command is repeated.
+    pub(crate) fn add_moment(&self, moment: Moment, when: When) {
+        if let (Moment::AgoUs(_), When::Lsn(lsn)) = (moment, when) {
+            self.relative_moment.get_or_init(|| (moment, lsn));
+        }
+    }
+
+    pub(crate) fn relative_moment(&self) -> Option<(Moment, u64)> {
+        self.relative_moment.get().copied()
     }
 
     /// Notes the branch of an address. Failures name it if all addresses are in the same one.

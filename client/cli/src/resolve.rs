@@ -19,6 +19,7 @@ impl Call {
         let typed = &place.typed;
         let moment = typed.moment.or(self.options.at).unwrap_or(Moment::Head);
         let when = lsn_at(&place.fs, moment, typed).await?;
+        self.messages.add_moment(moment, when);
         let without_moment = typed.moment.map(|_| address::with_literal_at(argument));
         self.messages.set_without_moment(without_moment);
         Ok(ResolvedAddress { when, ..place })

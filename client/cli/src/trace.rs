@@ -12,8 +12,7 @@ const SLOW: Duration = Duration::from_millis(100);
 const LEFT_WITHIN: Duration = Duration::from_millis(300);
 
 /// The message after a command was interrupted.
-const INTERRUPTED: &str =
-    "interrupted: everything that was reported is done; run the command again to do the rest";
+const INTERRUPTED: &str = "interrupted: what was reported is done, and perhaps more; run the command again to do the rest";
 
 /// Runs a command as one request. `verb` follows `cannot` in messages. If the command was slow or failed, its spans
 /// are handed to the cluster, for `why`.
@@ -42,10 +41,16 @@ pub fn running() -> Option<u128> {
     ring::oldest_open_root()
 }
 
-/// Reports that `call` was interrupted, and prints the id with which to ask what the `running` command was waiting
-/// for.
+/// Reports that `call` was interrupted, and how to finish or undo it. Also prints the id with which to ask what the
+/// `running` command was waiting for.
 pub async fn interrupted(call: &Call, running: Option<u128>) {
     say(INTERRUPTED);
+    if let Some((ago, lsn)) = call.messages.relative_moment() {
+        say(&format!(
+            "  {ago} was lsn {lsn}; name that LSN, or the rest is from a later moment"
+        ));
+    }
+    call.tell_undo();
     if let Some(trace_id) = running {
         say(&format!("  request_id {trace_id:032x}"));
         tell(call, trace_id).await;

@@ -19,6 +19,7 @@ mod long_paths;
 mod merged;
 mod patience;
 mod ranges;
+mod restores;
 mod seeds;
 mod semantics;
 mod sessions;

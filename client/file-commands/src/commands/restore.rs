@@ -1,20 +1,22 @@
 //! `dfsctl restore`: makes a file or directory as it was at an earlier moment, by reference.
 use crate::itemized::Itemized;
-use crate::safeguard::LeftSnapshot;
+use crate::safeguard::Guarded;
 use crate::target;
 use dfs_cli::failure::{Failure, Outcome};
+use dfs_cli::moment::Moment;
 use dfs_cli::wrote::Wrote;
 use dfs_cli::{Call, ResolvedAddress, ask, figures, json, quote};
-use dfs_fs::{Code, Refusal, RestoreChange, RestoreStep, When};
+use dfs_fs::{Code, Refusal, Restore, RestoreChange, RestoreStep, Stream, When};
 use dfs_wire::v1::StateCause;
 use serde_json::json;
 use std::ffi::OsString;
+use std::fmt;
 
 #[derive(clap::Args, Debug)]
 #[command(
     after_help = "--at names the moment. Afterwards the path has the entries, contents and attributes that it had then: \
         newer entries below it are removed, also those of other users. To revert only the changes of one command, use \
-        dfsctl undo. No bytes are copied. If the command is interrupted, run it again. It prints how to undo the restore.
+        dfsctl undo. No bytes are copied. If the command is interrupted, run it again; for a duration, name the LSN that it has printed. It prints how to undo the restore.
 
 Examples:
   dfsctl restore /demo --at -1h --dry-run
@@ -41,57 +43,112 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     }
     let to = target_of(call, &args, &from).await?;
     // Afterwards, NotFound can only mean the directory of the target.
-    let when = When::Lsn(from.fs.stat(&from.at, from.when).await?.lsn);
-    let begun = to.fs.restore(&from.at, when, &to.at).await;
-    let mut restore = begun.map_err(|refusal| match refusal.code() {
+    let from_lsn = from.fs.stat(&from.at, from.when).await?.lsn;
+    let begun = to.fs.restore(&from.at, When::Lsn(from_lsn), &to.at).await;
+    let restore = begun.map_err(|refusal| match refusal.code() {
         Code::NotFound => refusal.advice("Restore that directory, or name another place with --to"),
         _ => refusal,
     })?;
-    let (mut restored, mut removed) = (0, 0);
+    if let Some(ago @ Moment::AgoUs(_)) = from.typed.moment.or(call.options.at) {
+        // A killed command could not say this at its end.
+        let note = format!("{ago} is lsn {from_lsn} now; to repeat this restore, name that LSN");
+        call.messages.note(&note);
+    }
+    Box::pin(warn_of_stream(call, &to)).await;
+    let mut restore = Guarded::new(call, restore, Restore::snapshot);
     let mut items = Itemized::new(call, "RestoreStep");
-    let mut left = LeftSnapshot::new(call);
+    let counts = Box::pin(take_steps(call, &mut restore, &mut items)).await?;
+    let fields = json!({
+        "restored": counts.restored, "removed": counts.removed, "skipped": counts.skipped, "from_lsn": from_lsn,
+    });
+    call.wrote(Wrote {
+        kind: "Restored",
+        did: "restored",
+        place: &to,
+        more: counts.to_string(),
+        fields: items.end(restore.add_to(fields)),
+        lsn: restore.last_lsn(),
+    })?;
+    // The restore itself is done, so a failed read only omits the warning.
+    if let Ok(Some(lsn)) = Box::pin(restore.first_other_change()).await {
+        call.messages.warning(&format!(
+            "warning: others have changed {} during the restore, first at lsn {lsn}, so it may differ from lsn {from_lsn}\n  \
+             do: to make it equal, stop their changes, and restore it again with that moment",
+            to.typed
+        ));
+    }
+    Ok(())
+}
+
+/// The numbers of entries by their outcomes.
+#[derive(Default)]
+struct Counts {
+    restored: u64,
+    removed: u64,
+    skipped: u64,
+}
+
+impl fmt::Display for Counts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let changed = figures::count(self.restored, "entry", "entries");
+        write!(
+            f,
+            ": {changed} changed, {} removed",
+            figures::thousands(self.removed)
+        )?;
+        match self.skipped {
+            0 => Ok(()),
+            skipped => write!(f, ", {} skipped", figures::thousands(skipped)),
+        }
+    }
+}
+
+async fn take_steps(
+    call: &Call,
+    restore: &mut Restore,
+    items: &mut Itemized<'_>,
+) -> Outcome<Counts> {
+    let mut counts = Counts::default();
+    call.undoing.replaces();
     loop {
         let next = restore.next_steps().await.map_err(explain_quota);
-        left.set(restore.snapshot());
         for refusal in restore.take_refused_quotas() {
             let said = refusal.get();
             let text = format!("warning: {}: {}. {}", said.what, said.why, said.advice);
             call.messages.warning(&quote::one_line(&text));
         }
-        let Some(steps) = next? else { break };
+        let Some(steps) = next? else {
+            return Ok(counts);
+        };
         for RestoreStep { at, change, .. } in steps {
             let (verb, count) = match change {
-                RestoreChange::Restored => ("restore", &mut restored),
-                RestoreChange::Removed => ("remove", &mut removed),
+                RestoreChange::Restored => ("restore", &mut counts.restored),
+                RestoreChange::Removed => ("remove", &mut counts.removed),
                 RestoreChange::Skipped(refusal) => {
+                    counts.skipped += 1;
                     call.failed(&refusal.into());
                     continue;
                 }
             };
             *count += 1;
-            call.undoing.replaces();
             if call.options.dry_run {
                 let mut fields = json::at_path(at.path());
                 fields["change"] = verb.into();
-                items.push(
-                    &format!("would {verb} /{}", quote::shown(at.path())),
-                    fields,
-                )?;
+                let line = format!("would {verb} /{}", quote::shown(at.path()));
+                items.push(&line, fields)?;
             }
         }
     }
-    let entries = figures::count(restored, "entry", "entries");
-    call.wrote(Wrote {
-        kind: "Restored",
-        did: "restored",
-        place: &to,
-        more: format!(
-            ": {entries} changed, {} removed",
-            figures::thousands(removed)
-        ),
-        fields: items.end(left.add_to(json!({ "restored": restored, "removed": removed }))),
-        lsn: restore.last_lsn(),
-    })
+}
+
+/// A user who may not see the stream gets no warning.
+async fn warn_of_stream(call: &Call, to: &ResolvedAddress) {
+    if let Ok(Some(name)) = Stream::one_way_into(&to.fs, &to.at).await {
+        call.messages.warning(&format!(
+            "warning: the one-way stream/{name} writes here, so this restore does not reach its source, and later changes there overwrite it\n  \
+             do: to keep both clusters equal, restore in the source instead; dfsctl repl get {name} names it"
+        ));
+    }
 }
 
 /// The usual advice is to remove files, but the restored tree may fit.

@@ -1,12 +1,12 @@
 //! `dfsctl undo`: undoes the changes of an operation, or of a range of the log.
 use crate::ended_streams::Endangered;
 use crate::itemized::Itemized;
-use crate::safeguard::LeftSnapshot;
+use crate::safeguard::Guarded;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::{Call, figures, json, quote};
 use dfs_fs::v1::{UndoKind, UndoOutcome, UndoStep};
-use dfs_fs::{UndoFilter, UndoTarget};
+use dfs_fs::{Undo, UndoFilter, UndoTarget};
 use serde_json::{Value, json};
 use std::ffi::{OsStr, OsString};
 
@@ -92,17 +92,13 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         kinds: args.only.iter().map(|only| only.kind()).collect(),
         user: args.by.clone(),
     };
-    let mut undo = place.fs.undo(&args.target, &filter);
+    let mut undo = Guarded::new(call, place.fs.undo(&args.target, &filter), Undo::snapshot);
     let (mut counts, mut items) = (Counts::default(), Itemized::new(call, "UndoStep"));
-    let mut left = LeftSnapshot::new(call);
     let mut streams = Box::pin(Endangered::read(call, &place)).await;
-    loop {
-        let next = undo.next_steps().await;
-        left.set(undo.snapshot());
-        let Some(done) = next? else { break };
+    call.undoing.replaces();
+    while let Some(done) = undo.next_steps().await? {
         if done.lsn > 0 {
             counts.lsn = done.lsn;
-            call.undoing.replaces();
         }
         for (step, outcome) in &done.steps {
             counts.add(*outcome);
@@ -136,7 +132,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         let what = format!("cannot undo {named}");
         return Err(Failure::new(Exit::NotFound, what, why, advice));
     }
-    let fields = items.end(left.add_to(json!({
+    let fields = items.end(undo.add_to(json!({
         "undone": counts.undone, "already_undone": counts.already, "conflicts": counts.conflicts,
         "denied": counts.denied, "too_old": counts.too_old,
     })));

@@ -54,6 +54,8 @@ pub struct Restore {
     separated: Vec<Separated>,
     /// The path that is restored. Nothing above it gets its attributes back.
     top: Address,
+    /// The restore has read nothing of the present before this LSN.
+    begun_lsn: u64,
     last_lsn: u64,
     safeguard: Safeguard,
     /// It has met an entry in whose place another one was.
@@ -164,6 +166,7 @@ impl Fs {
         let (from, to) = (from.clone(), to.clone());
         let paths = Paths { from, to };
         work.check(&paths).await?;
+        let begun_lsn = self.resolve(When::Head).await?.lsn;
         let present = self.find(&paths.to, When::Head).await?;
         let top = paths.to.clone();
         let pair = Pair {
@@ -177,6 +180,7 @@ impl Fs {
             tasks,
             separated: Vec::new(),
             top,
+            begun_lsn,
             last_lsn: 0,
             safeguard: Safeguard::default(),
             has_met_others: false,
@@ -201,6 +205,30 @@ impl Restore {
     /// Returns the record of the last change so far, or 0. An entry is named in one step, but may need further changes.
     pub fn last_lsn(&self) -> u64 {
         self.last_lsn
+    }
+
+    /// Returns the LSN of the first change at or below the path since the beginning that is not of this client's
+    /// [`crate::Operation`]. The restore may have missed it. Without an operation, and in a dry run, the result is `None`.
+    pub async fn first_other_change(&self) -> Result<Option<u64>, Refusal> {
+        let fs = &self.work.fs;
+        let Some(own) = fs.operation.as_ref().filter(|_| !fs.dry_run) else {
+            return Ok(None);
+        };
+        let end_lsn = fs.resolve(When::Head).await?.lsn;
+        if end_lsn <= self.begun_lsn {
+            return Ok(None);
+        }
+        let mut feed = fs.feed(&self.top, self.begun_lsn + 1).until(end_lsn);
+        while let Some(events) = Box::pin(feed.next_page()).await? {
+            // Every feed has the changes of files without a name.
+            let mut named = events
+                .iter()
+                .filter(|it| !it.path_before.is_empty() || !it.path_after.is_empty());
+            if let Some(other) = named.find(|it| it.operation != Some(own.id())) {
+                return Ok(Some(other.lsn));
+            }
+        }
+        Ok(None)
     }
 
     /// Returns why directories that were made again since the last call did not get their earlier quotas. Their entries
@@ -273,6 +301,21 @@ fn or_skipped(progress: Result<Progress, Refusal>, paths: &Paths) -> Result<Prog
     Ok(progress)
 }
 
+/// Asks first, so that an entry without a difference costs no record. Listings do not show all attributes.
+async fn send_if_different(
+    fs: &Fs,
+    to: &Address,
+    request: v1::RestoreEntry,
+) -> Result<Option<Committed>, Refusal> {
+    let (op, trial) = (mutate::Op::RestoreEntry(request), fs.with_dry_run(true));
+    let planned = trial.mutate_there(to, op.clone()).await?;
+    if planned.entries == 0 || fs.dry_run {
+        return Ok(Some(planned).filter(|it| it.entries > 0));
+    }
+    let done = fs.mutate_there(to, op).await?;
+    Ok(Some(done).filter(|it| it.entries > 0))
+}
+
 impl Progress {
     fn note(&mut self, paths: &Paths, change: RestoreChange, lsn: u64) {
         let at = paths.to.clone();
@@ -301,16 +344,6 @@ impl Restoring {
         match self.send(&self.fs.with_dry_run(true), paths).await {
             Err(refusal) if refusal.code() != Code::Exists => Err(refusal),
             _ => Ok(()),
-        }
-    }
-
-    /// Asks first, so that an entry without a difference costs no record. Listings do not show all attributes.
-    async fn send_if_different(&self, paths: &Paths) -> Result<Option<Committed>, Refusal> {
-        let planned = self.send(&self.fs.with_dry_run(true), paths).await?;
-        match planned.entries {
-            0 => Ok(None),
-            _ if self.fs.dry_run => Ok(Some(planned)),
-            _ => self.send(&self.fs, paths).await.map(Some),
         }
     }
 
@@ -378,7 +411,7 @@ impl Restoring {
             Some(it) if (it.size, it.crc32c) != (past.size, past.crc32c) => {
                 Some(self.send(&self.fs, paths).await?)
             }
-            Some(_) => self.send_if_different(paths).await?,
+            Some(_) => send_if_different(&self.fs, &paths.to, self.request(paths)).await?,
         };
         let done = done.filter(|done| done.entries > 0);
         if let Some(done) = done {
@@ -410,7 +443,7 @@ impl Restoring {
     async fn finish(&self, paths: &Paths, is_reported: bool) -> Result<Progress, Refusal> {
         let mut progress = Progress::default();
         if (is_reported || !self.only_missing)
-            && let Some(done) = self.send_if_different(paths).await?
+            && let Some(done) = send_if_different(&self.fs, &paths.to, self.request(paths)).await?
         {
             progress.last_lsn = done.lsn;
             if !is_reported {

@@ -26,7 +26,7 @@ use crate::when::When;
 use forecast::Forecast;
 use missing::{Hiding, Missing, address_of, is_removal};
 
-const WHAT: &str = "the undo";
+const WHAT: &str = "cannot continue the undo";
 /// The fewest steps that a request offers. The primary reads all of them, also those that it then leaves for later.
 const OFFERED_MIN: usize = 8;
 /// A kept copy can block another removal, so the dry run before an undo is repeated, at most this often.

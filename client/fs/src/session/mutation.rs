@@ -511,9 +511,16 @@ fn unknown(what: &(dyn std::fmt::Display + Sync), op: &Op, why: &Refusal) -> Ref
     let why = format!("there was no answer in time ({why}); the change may still happen");
     let advice = match command_that_shows(op) {
         Some(command) => format!("Check with dfsctl {command} whether it was done before you repeat it"),
+        None if is_repeatable(op) => "When the cluster answers, run the command again; it leaves out what is done. In place of a duration, name the LSN that was printed".into(),
         None => "Check with dfsctl stat whether it was done before you repeat it; dfsctl put and dfsctl sync can simply be run again".into(),
     };
     Refusal::new(Code::TimedOut, what.to_string(), why).advice(advice)
+}
+
+/// Returns true for a step of an undo, a restore or a merge.
+fn is_repeatable(op: &Op) -> bool {
+    use v1::mutate::Op::{MergeEntry, RestoreEntry, Undo};
+    matches!(op, Op::Mutate(it) if matches!(it.op, Some(Undo(_) | RestoreEntry(_) | MergeEntry(_))))
 }
 
 /// Returns `None` for a change of files.

@@ -617,6 +617,20 @@ fn entries_that_an_undo_brings_back_in_a_target_still_follow_the_source() {
     ok(&system, "mv /demo/d/old /demo/d/new");
     send();
     assert_eq!(ok(&other, "ls /demo/d"), "new\n");
+
+    // Only the restore in the target does not reach the other cluster.
+    for (cluster, warns) in [(&other, true), (&system, false)] {
+        let now = lsn(&ok(cluster, "mkdir /elsewhere"));
+        for (path, warns) in [("/", warns), ("/demo/d", warns), ("/elsewhere", false)] {
+            let ended = cluster.run(["restore", path, "--at", &now.to_string()]);
+            let said = ended.stderr;
+            assert_eq!(
+                (ended.code, said.contains("one-way stream/")),
+                (0, warns),
+                "{said}"
+            );
+        }
+    }
 }
 
 #[test]

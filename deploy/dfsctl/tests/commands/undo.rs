@@ -1,8 +1,10 @@
 //! Tests undo: a command that has replaced or removed something prints the command that restores it, and the test
 //! types that.
 use crate::system::{Ended, System, assert_equal_trees, lsn, pause};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -512,4 +514,40 @@ fn a_restore_that_a_quota_has_stopped_says_how_to_finish_it() {
     assert!(said.contains("The restore is incomplete"), "{said}");
     system.steps(&format!("quota set /w --bytes 2; {restore}"));
     assert_eq!(system.steps("find /w --type f -o name"), "/w/a/f\n");
+}
+
+/// Interrupts a command when it begins with its last argument, which names a cluster that never answers.
+fn interrupted_at_last(system: &System, words: [&str; 2]) -> Ended {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("bound");
+    let address = listener.local_addr().expect("an address").to_string();
+    system.ok(["profile", "add", words[0], &address]);
+    let mut command = system.command(words);
+    command.arg(format!("{}:/x", words[0]));
+    let piped = command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    let child = piped.spawn().expect("it runs");
+    let _connection = listener.accept().expect("accepted");
+    kill_process(Pid::from_child(&child), Signal::INT).expect("it is there");
+    let ended = Ended::of(child.wait_with_output().expect("it ends"));
+    assert_eq!(ended.code, 130, "{}", ended.stderr);
+    ended
+}
+
+#[test]
+fn an_interrupted_command_says_how_to_undo_it_and_which_moment_it_has_read() {
+    let system = System::up();
+    let made = lsn(&system.ok(["touch", "/a"]));
+    let ended = interrupted_at_last(&system, ["rm", "/a"]);
+    type_in(&system, undo_of(&ended).expect(&ended.stderr));
+    system.ok(["stat", "/a"]);
+
+    let said = interrupted_at_last(&system, ["cat", "/a@-0s"]).stderr;
+    let (_, rest) = said.split_once(" was lsn ").expect(&said);
+    let read = rest.split(';').next().and_then(|it| it.parse::<u64>().ok());
+    assert!(read > Some(made), "{said}");
+
+    // After SIGKILL, only a note at the start is there.
+    let ended = system.run(["restore", "/a", "--at", "-0s", "-o", "json"]);
+    let result: Value = serde_json::from_slice(&ended.stdout).expect("JSON");
+    let note = format!(" is lsn {} now", result["from_lsn"]);
+    assert!(ended.stderr.contains(&note), "{}", ended.stderr);
 }

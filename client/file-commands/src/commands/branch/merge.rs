@@ -21,12 +21,8 @@ pub(super) async fn run(call: &Call, name: &str) -> Outcome {
     let branch = root.fs.branch(name).await?;
     let mut merge = root.fs.merge_branch(&branch, root.when).await?;
     let (mut counts, mut items) = (Counts::default(), Itemized::new(call, "MergeStep"));
-    loop {
-        let entries = merge.next_steps().await;
-        if merge.last_lsn() > 0 {
-            call.undoing.replaces();
-        }
-        let Some(entries) = entries? else { break };
+    call.undoing.replaces();
+    while let Some(entries) = merge.next_steps().await? {
         for entry in &entries {
             counts.add(entry.outcome);
             if let Some(line) = line_of(entry, dry_run) {

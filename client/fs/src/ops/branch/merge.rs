@@ -23,7 +23,7 @@ use crate::entry::Committed;
 use crate::fs::Fs;
 use crate::when::When;
 
-const WHAT: &str = "the merge";
+const WHAT: &str = "cannot continue the merge";
 /// The most steps that are under way at a time.
 const AT_ONCE: usize = 64;
 

@@ -1,10 +1,11 @@
 //! Makes the names of a file with hard links one file again, after a restore has given them separate inodes (FOLD-U8).
 
-use dfs_wire::v1::mutate;
 use dfs_wire::{Refusal, v1};
 use futures::stream::{self, StreamExt};
 
-use super::{AT_ONCE, Pair, Paths, Progress, RestoreChange, Restoring, Task, or_skipped};
+use super::{
+    AT_ONCE, Pair, Paths, Progress, RestoreChange, Restoring, Task, or_skipped, send_if_different,
+};
 use crate::address::Address;
 use crate::entry::{Committed, Entry};
 
@@ -56,8 +57,8 @@ impl Restoring {
             let paths = &name.paths;
             match done {
                 Err(refusal) => all.steps.extend(or_skipped(Err(refusal), paths)?.steps),
-                Ok(done) if done.entries == 0 => {}
-                Ok(done) => {
+                Ok(None) => {}
+                Ok(Some(done)) => {
                     all.last_lsn = all.last_lsn.max(done.lsn);
                     if !name.is_reported {
                         all.note(paths, RestoreChange::Restored, done.lsn);
@@ -78,18 +79,12 @@ impl Restoring {
         Ok(all)
     }
 
-    async fn link(&self, paths: &Paths, if_lsn: u64) -> Result<Committed, Refusal> {
-        let op = mutate::Op::RestoreEntry(v1::RestoreEntry {
+    async fn link(&self, paths: &Paths, if_lsn: u64) -> Result<Option<Committed>, Refusal> {
+        let request = v1::RestoreEntry {
             only_link: true,
             ..self.request(paths)
-        });
+        };
         let fs = self.fs.with_if_lsn(Some(if_lsn));
-        // A request without a change would cost a record.
-        let trial = fs.with_dry_run(true);
-        let planned = trial.mutate_there(&paths.to, op.clone()).await?;
-        match planned.entries == 0 || fs.dry_run {
-            true => Ok(planned),
-            false => fs.mutate_there(&paths.to, op).await,
-        }
+        send_if_different(&fs, &paths.to, request).await
     }
 }
