@@ -51,24 +51,49 @@ impl Decision<'_> {
         change: &Change,
     ) -> Result<Write, Refusal> {
         let (moved, end) = ((partner.side, partner.inode()), self.end(partner.side));
-        if let Action::Rename { to } = &write.action
-            && write.renamed() == Some(moved)
-            && write.completes
-            && !write.is_sent
-            && !self.attempt.locked.contains(&moved)
-            && end.older_until.is_none_or(|it| it <= end.fs.env().now())
-            && let Some((successor, version)) =
-                self.successor(partner, &write.place, change).await?
+        let is_plain = write.renamed() == Some(moved) && write.completes && !write.is_sent;
+        let may_displace = !self.attempt.locked.contains(&moved)
+            && end.older_until.is_none_or(|it| it <= end.fs.env().now());
+        let (Action::Rename { to }, true) = (&write.action, is_plain && may_displace) else {
+            return Ok(write);
+        };
+        let Some((successor, version)) = self.successor(partner, &write.place, change).await?
+        else {
+            return Ok(Box::pin(self.refused_successor(change))
+                .await?
+                .unwrap_or(write));
+        };
+        let mut both = self.creation(successor, write.place.clone(), version);
+        both.rows.extend(write.rows);
+        both.displaced = Some(v1::StreamMove {
+            from: write.expected.into_iter().next(),
+            to: Some(to.clone()),
+        });
+        Ok(both)
+    }
+
+    /// Returns the write that makes a refused successor in the directory to which it has moved since. It comes before the
+    /// rename, so the old file keeps its name if this is refused too.
+    async fn refused_successor(&self, change: &Change) -> Result<Option<Write>, Refusal> {
+        let side = self.sender;
+        if let Some(freed) = change.from.as_ref().filter(|_| change.successor != 0)
+            && self.attempt.sends_present
+            && self.partner(side, change.successor).await?.is_none()
+            && let successor = self.node(side, change.successor).await?
+            && let [place] = &successor.row.places[..]
+            && place.parent != freed.parent
+            && let Some(to) = self.same_place(side, place).await?
+            && self.end(side.other()).entry_at(&to).await?.is_none()
+            && let Some(version) = self.present_version(&successor).await?
+            && self.can_replace_by(&version)
         {
-            let mut both = self.creation(successor, write.place.clone(), version);
-            both.rows.extend(write.rows);
-            both.displaced = Some(v1::StreamMove {
-                from: write.expected.into_iter().next(),
-                to: Some(to.clone()),
-            });
-            return Ok(both);
+            let write = self.creation(successor, to, version);
+            return Ok(Some(Write {
+                completes: false,
+                ..write
+            }));
         }
-        Ok(write)
+        Ok(None)
     }
 
     /// Returns the file that gets the name which the change has freed, if it can arrive when `partner` leaves `place`.

@@ -373,15 +373,40 @@ fn a_put_above_a_quota_leaves_the_locked_version_current_and_sends_its_bytes_onc
         let putting = source.fs.change_object(&at, put, None, content.ok());
         Box::pin(putting).await.unwrap();
         let mut stored = BTreeSet::new();
-        for _ in 0..3 {
+        // The last put makes the refused version an earlier one.
+        for then in ["", "PUT k 4", ""] {
             let refusal = Box::pin(stream.advance(10)).await.unwrap_err();
             assert_eq!(refusal.state_cause(), v1::StateCause::QuotaExceeded);
             assert_eq!(target.versions().await, before);
             stored.insert(target.stored_extents().await);
+            source.s3_all(then).await;
             stream = crate::streams::open(&sites).await;
         }
         assert_eq!(stored.len(), 1, "{stored:?}");
         target.limit(1 << 20).await;
-        assert_eq!(drain_objects(&mut stream, &sites).await, "k=3: k=2: k=1:");
+        assert_eq!(
+            drain_objects(&mut stream, &sites).await,
+            "k=4: k=3: k=2: k=1:"
+        );
+    });
+}
+
+#[test]
+fn a_version_that_its_prefix_has_refused_arrives_as_an_earlier_one() {
+    quiet_with(1, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = versioned_sites(&clients, "prefix").await;
+        let (mut stream, [source, target]) = (create(&sites, true).await, &sites);
+        source.s3_all("PUT p/k 1").await;
+        drain_objects(&mut stream, &sites).await;
+        let limits = v1::QuotaChange {
+            entries_max: None,
+            bytes_max: Some(3),
+        };
+        let limited = Box::pin(target.fs.set_quota(&target.at("p"), limits)).await;
+        limited.unwrap();
+        source.s3_all("PUT p/k 2222, PUT p/k 3").await;
+        let versions = drain_objects(&mut stream, &sites).await;
+        assert_eq!(versions, "p/=d41: p/k=3: p/k=222: p/k=1:");
     });
 }
