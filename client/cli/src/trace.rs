@@ -44,11 +44,9 @@ pub fn running() -> Option<u128> {
 /// Reports that `call` was interrupted, and how to finish or undo it. Also prints the id with which to ask what the
 /// `running` command was waiting for.
 pub async fn interrupted(call: &Call, running: Option<u128>) {
-    say(INTERRUPTED);
-    if let Some((ago, lsn)) = call.messages.relative_moment() {
-        say(&format!(
-            "  {ago} was lsn {lsn}; name that LSN, or the rest is from a later moment"
-        ));
+    match call.messages.relative_moment() {
+        Some((ago, lsn)) => say(&format!("{INTERRUPTED}, with {lsn} in place of {ago}")),
+        None => say(INTERRUPTED),
     }
     call.tell_undo();
     if let Some(trace_id) = running {

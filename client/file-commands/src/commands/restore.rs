@@ -51,7 +51,8 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     })?;
     if let Some(ago @ Moment::AgoUs(_)) = from.typed.moment.or(call.options.at) {
         // A killed command could not say this at its end.
-        let note = format!("{ago} is lsn {from_lsn} now; to repeat this restore, name that LSN");
+        let note =
+            format!("{ago} is lsn {from_lsn} now; to repeat this restore, use --at {from_lsn}");
         call.messages.note(&note);
     }
     Box::pin(warn_of_stream(call, &to)).await;
@@ -73,7 +74,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     if let Ok(Some(lsn)) = Box::pin(restore.first_other_change()).await {
         call.messages.warning(&format!(
             "warning: others have changed {} during the restore, first at lsn {lsn}, so it may differ from lsn {from_lsn}\n  \
-             do: to make it equal, stop their changes, and restore it again with that moment",
+             do: to make it equal, stop their changes, and restore it again with --at {from_lsn}",
             to.typed
         ));
     }

@@ -541,8 +541,8 @@ fn an_interrupted_command_says_how_to_undo_it_and_which_moment_it_has_read() {
     system.ok(["stat", "/a"]);
 
     let said = interrupted_at_last(&system, ["cat", "/a@-0s"]).stderr;
-    let (_, rest) = said.split_once(" was lsn ").expect(&said);
-    let read = rest.split(';').next().and_then(|it| it.parse::<u64>().ok());
+    let (_, rest) = said.split_once("the rest, with ").expect(&said);
+    let read = rest.split(' ').next().and_then(|it| it.parse::<u64>().ok());
     assert!(read > Some(made), "{said}");
 
     // After SIGKILL, only a note at the start is there.
