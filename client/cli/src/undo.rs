@@ -66,7 +66,12 @@ impl Undoing {
 
     /// Notes that the command replaces contents or attributes with each of its records.
     pub fn replaces(&self) {
-        self.steps().replaces = !self.is_silent;
+        self.replaces_if(true);
+    }
+
+    /// Corrects that at the end. A command that has changed nothing may still have records.
+    pub fn replaces_if(&self, has_changed: bool) {
+        self.steps().replaces = has_changed && !self.is_silent;
     }
 
     /// Must be called before a write that may replace or remove an entry.

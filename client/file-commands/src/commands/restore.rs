@@ -119,6 +119,7 @@ async fn take_steps(
             call.messages.warning(&quote::one_line(&text));
         }
         let Some(steps) = next? else {
+            call.undoing.replaces_if(restore.last_lsn() > 0);
             return Ok(counts);
         };
         for RestoreStep { at, change, .. } in steps {

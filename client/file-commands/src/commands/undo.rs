@@ -112,6 +112,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
             }
         }
     }
+    call.undoing.replaces_if(counts.lsn > 0);
     counts.denied += undo.hidden();
     counts.too_old += undo.too_old();
     let (named, before_lsn) = match &args.target {
