@@ -16,7 +16,8 @@ use std::fmt;
 #[command(
     after_help = "--at names the moment. Afterwards the path has the entries, contents and attributes that it had then: \
         newer entries below it are removed, also those of other users. To revert only the changes of one command, use \
-        dfsctl undo. No bytes are copied. If the command is interrupted, run it again; for a duration, name the LSN that it has printed. It prints how to undo the restore.
+        dfsctl undo. No bytes are copied. It prints how to undo the restore. If it is interrupted, run it again. \
+        A duration such as -1h then means a later moment, so give the LSN that the first run has printed.
 
 Examples:
   dfsctl restore /demo --at -1h --dry-run
