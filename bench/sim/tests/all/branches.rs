@@ -1,6 +1,8 @@
 //! Merges branches with random changes, and with conflicts (FOLD-J5, FOLD-J6).
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
+mod undo;
+
 use dfs_fs::v1::{OperationId, UndoOutcome, Xattr};
 use dfs_fs::{
     Address, AttrChange, Branch, Fs, MAIN_TREE, MergeOutcome, MergedEntry, UndoFilter, UndoTarget,
@@ -359,141 +361,6 @@ fn a_conflict_ends_when_a_copy_makes_both_sides_equal() {
 }
 
 #[test]
-fn an_undo_keeps_the_new_name_of_a_file_whose_old_name_is_taken() {
-    quiet_with(6, |processes, [fs, _, _]| async move {
-        processes.until_newest_format().await;
-        for (in_branch, later) in [
-            ("mv d/f new", "put d/f zzz"),
-            ("mv d/f g", "put d/f zzz"),
-            ("mv d/f new, rm d", "put d zzz"),
-            ("mv d/f new, mkdir d/f", "put d/f/later zzz"),
-            ("mv d/f t, mkdir d/f, mv t d/f/old", "put d/f/later zzz"),
-            ("mkdir n, mv d/f n/f, chmod e, mv n e/n", "put d/f zzz"),
-            ("mv d/f t, mv g d/f, mv t g", "put d/f zzz"),
-            ("mv g t, mv d/f g, mv t d/f", "put g zzz"),
-        ] {
-            let at_fork = "mkdir d, mkdir e, put d/f in-extents, put g yy";
-            let trial = next_case(&fs, at_fork, &format!("{in_branch}, put other x")).await;
-            let before = read_tree(&fs, MAIN_TREE).await;
-            let operation = fs.new_operation();
-            merge(&fs.with_operation(Some(&operation)), &trial).await;
-            let mistake = fs.new_operation();
-            run_all(&fs.with_operation(Some(&mistake)), MAIN_TREE, later).await;
-
-            let foreseen = undo(&fs.with_dry_run(true), operation.id()).await;
-            assert_eq!(undo(&fs, operation.id()).await, foreseen, "{in_branch}");
-            let after = read_tree(&fs, MAIN_TREE).await;
-            // The later put itself has overwritten one of the swapped files.
-            let file = before[if later == "put g zzz" { "g" } else { "d/f" }];
-            assert!(
-                after.values().any(|it| *it == file),
-                "{in_branch}: {after:?}"
-            );
-            assert!(!after.contains_key("other"), "{in_branch}");
-            let is_closed = after["e/"].0 == 0o700;
-            assert_eq!(is_closed, after.contains_key("e/n/f"), "{in_branch}");
-            assert_eq!(undo(&fs, mistake.id()).await, 0, "{in_branch}");
-            assert_eq!(undo(&fs, operation.id()).await, 0, "{in_branch}");
-            assert_eq!(read_tree(&fs, MAIN_TREE).await, before, "{in_branch}");
-        }
-    });
-}
-
-#[test]
-fn an_undo_keeps_only_the_older_steps_that_may_hide_a_copy() {
-    quiet_with(10, |processes, [fs, _, _]| async move {
-        processes.until_newest_format().await;
-        for (undone, path, mode) in [
-            ("mv t c/t, put c/t zzz", "c/t", 0o644),
-            ("open c, put c/g zzz", "c/", 0o700),
-            ("mv c d, put d/g zzz", "c/", 0o700),
-            ("mv e c/e, put c/e/g zzz", "c/e/", 0o755),
-            ("swap c/d e, put c/d/g zzz", "c/d/g", 0o644),
-            ("swap e c/d, put c/d/g zzz", "c/d/g", 0o644),
-            ("swap t c/d, put g zzz", "t", 0o644),
-        ] {
-            next_case(
-                &fs,
-                "mkdir c/d, chmod c, mkdir e, put f zzz, put t x",
-                "put t x",
-            )
-            .await;
-            let operation = fs.new_operation();
-            let undone = format!("{undone}, rm f");
-            run_all(&fs.with_operation(Some(&operation)), MAIN_TREE, &undone).await;
-            run_all(&fs, MAIN_TREE, "put f yy").await;
-            undo(&fs, operation.id()).await;
-            let after = read_tree(&fs, MAIN_TREE).await;
-            assert_eq!(after.get(path).map(|it| it.0), Some(mode), "{undone}");
-        }
-    });
-}
-
-#[test]
-fn a_file_that_came_back_is_missing_if_it_existed_before_the_undone_steps() {
-    quiet_with(12, |processes, [fs, _, _]| async move {
-        processes.until_newest_format().await;
-        for has_existed in [true, false] {
-            next_case(&fs, "put f zzz", "put f x").await;
-            let existed = last_lsn(&fs).await;
-            run_all(&fs, MAIN_TREE, "rm f").await;
-            let removed = last_lsn(&fs).await;
-            undo_target(&fs, UndoTarget::Lsns(existed + 1..=removed)).await;
-            run_all(&fs, MAIN_TREE, "put copy zzz, rm f").await;
-            let last = last_lsn(&fs).await;
-            run_all(&fs, MAIN_TREE, "put f yy").await;
-            let before = if has_existed { existed } else { removed };
-            undo_target(&fs, UndoTarget::Lsns(before + 1..=last)).await;
-            let after = read_tree(&fs, MAIN_TREE).await;
-            assert_eq!(after.contains_key("copy"), has_existed);
-        }
-    });
-}
-
-#[test]
-fn a_dry_run_of_an_undo_knows_both_entries_of_an_exchange() {
-    quiet_with(11, |processes, [fs, _, _]| async move {
-        processes.until_newest_format().await;
-        for (first, by_others, last, skipped) in [
-            ("put c yy", "put other x", "swap a c", 0),
-            ("mkdir n, put n/c yy", "put other x", "swap n/c a", 0),
-            ("swap a b", "put other x", "swap a b", 0),
-            ("rm b", "put b zzz", "swap a b", 1),
-        ] {
-            next_case(&fs, "put a x, put b yy", "put a x").await;
-            let operation = fs.new_operation();
-            let within = fs.with_operation(Some(&operation));
-            run_all(&within, MAIN_TREE, first).await;
-            run_all(&fs, MAIN_TREE, by_others).await;
-            run_all(&within, MAIN_TREE, last).await;
-            for fs in [&fs.with_dry_run(true), &fs] {
-                assert_eq!(undo(fs, operation.id()).await, skipped, "{first}");
-            }
-        }
-    });
-}
-
-#[test]
-fn an_undo_keeps_no_copy_of_a_file_that_is_not_missing() {
-    quiet_with(9, |processes, [fs, _, _]| async move {
-        processes.until_newest_format().await;
-        run_all(&fs, MAIN_TREE, "mkdir a, put a/f x, put target yy").await;
-        for (undone, later) in [
-            ("put g x, rm a/f, mv a b, put b/f zzz", "other"),
-            ("put new zzz, put target zzz, rm new", "new"),
-        ] {
-            let (before, operation) = (read_tree(&fs, MAIN_TREE).await, fs.new_operation());
-            run_all(&fs.with_operation(Some(&operation)), MAIN_TREE, undone).await;
-            run_all(&fs, MAIN_TREE, &format!("put {later} x")).await;
-            undo(&fs, operation.id()).await;
-            let mut after = read_tree(&fs, MAIN_TREE).await;
-            after.remove(later);
-            assert_eq!(after, before, "{undone}");
-        }
-    });
-}
-
-#[test]
 fn removed_links_and_moved_patches_are_no_conflicts() {
     quiet_with(7, |processes, [fs, _, _]| async move {
         processes.until_newest_format().await;
@@ -674,5 +541,62 @@ fn a_file_keeps_its_old_name_if_the_directory_under_its_new_one_stays() {
         run_all(&fs, MAIN_TREE, "put g zzz").await;
         let merged = merge(&fs, &circle).await;
         assert!(merged.iter().all(|it| it.1.is_conflict()), "{merged:?}");
+    });
+}
+
+#[test]
+fn a_rename_brings_no_file_back_that_the_main_tree_has_removed() {
+    quiet_with(15, |processes, [fs, _, _]| async move {
+        processes.until_newest_format().await;
+        let at_fork = "mkdir d/e, put d/e/f x, put f yy, put other zzz";
+        // The last two are the conflicts, and the files in the main tree after the merge.
+        let cases: [(&str, &str, &[&str], &str); 9] = [
+            ("mv f g", "rm f", &["/g"], "d/e/f other"),
+            ("mv f g", "mv f h", &["/g"], "d/e/f h other"),
+            ("mv f g", "mv f g", &[], "d/e/f g other"),
+            ("mkdir n, mv f n/g", "rm f", &["/n/g"], "d/e/f other"),
+            ("rm other, mv f other", "rm f", &["/other"], "d/e/f other"),
+            ("mv d/e/f g", "rm d", &["/g"], "f other"),
+            ("mv d/e/f g, rm d", "rm d", &["/g"], "f other"),
+            ("mv d/e/f g", "mv d c", &[], "f g other"),
+            ("ln f g", "rm f", &[], "d/e/f g other"),
+        ];
+        for (in_branch, in_main, skipped, wanted) in cases {
+            let trial = next_case(&fs, at_fork, in_branch).await;
+            run_all(&fs, MAIN_TREE, in_main).await;
+            for fs in [&fs.with_dry_run(true), &fs, &fs] {
+                let found = conflicts(fs, &trial).await;
+                assert_eq!(found, skipped, "{in_branch}; {in_main}");
+            }
+            let paths = read_tree(&fs, MAIN_TREE).await.into_keys();
+            let files: Vec<String> = paths.filter(|it| !it.ends_with('/')).collect();
+            assert_eq!(files.join(" "), wanted, "{in_branch}; {in_main}");
+        }
+    });
+}
+
+#[test]
+fn a_merge_that_is_interrupted_after_each_round_renames_all_files() {
+    quiet_with(16, |processes, [fs, _, _]| async move {
+        processes.until_newest_format().await;
+        for in_branch in [
+            "mv d/f t, rm d, mv t d",
+            "mv d/f t, mv e/g u, rm d, rm e, mv t e, mv u d",
+            "mv d/f t, mkdir d/f, mv t d/f/old",
+            "mv d/f t, mv e/g d/f, mv t e/g",
+            "mv d/f t, rm d, mv e d, mv t d/f",
+        ] {
+            for rounds in 1..=3 {
+                let at_fork = "mkdir d, put d/f x, mkdir e, put e/g yy";
+                let trial = next_case(&fs, at_fork, in_branch).await;
+                let mut first = Box::pin(fs.merge_branch(&trial, When::Head)).await.unwrap();
+                for _ in 0..rounds {
+                    Box::pin(first.next_steps()).await.unwrap();
+                }
+                assert_eq!(conflicts(&fs, &trial).await, [""; 0], "{in_branch}");
+                let wanted = read_tree(&fs, trial.tree).await;
+                assert_eq!(read_tree(&fs, MAIN_TREE).await, wanted, "{in_branch}");
+            }
+        }
     });
 }

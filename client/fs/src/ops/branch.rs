@@ -4,6 +4,7 @@ mod left_open;
 pub(crate) mod merge;
 mod old_names;
 mod order;
+mod renames;
 pub(crate) mod steps;
 
 use std::collections::BTreeSet;

@@ -17,6 +17,7 @@ use super::Branch;
 use super::left_open::LeftOpen;
 use super::old_names;
 use super::order::Order;
+use super::renames::Renames;
 use super::steps::{MergeAction, Slot, Step, Steps};
 use crate::address::{Address, MAIN_TREE};
 use crate::entry::Committed;
@@ -88,6 +89,7 @@ pub struct BranchMerge {
     /// The result of [`old_names::only_in_main`]. It is searched when a conflict first needs it.
     only_in_main: Option<BTreeMap<u64, Bytes>>,
     left_open: LeftOpen,
+    renames: Renames,
     /// Only in a dry run: the names that would be free by now, by their directories.
     freed: BTreeMap<u64, BTreeSet<Bytes>>,
 }
@@ -132,6 +134,7 @@ impl Fs {
         let mut steps = Steps::of(self, branch.fork_lsn, changes.value).await?;
         let search = old_names::add(self, branch.tree, changes.lsn, &mut steps.all);
         Box::pin(search).await?;
+        let renames = Box::pin(Renames::of(self, branch.fork_lsn, &steps)).await?;
         Ok(BranchMerge {
             fs: self.with_if_lsn(None),
             tree: branch.tree,
@@ -140,6 +143,7 @@ impl Fs {
             not_renamed: BTreeSet::new(),
             only_in_main: None,
             left_open: LeftOpen::new(self, branch, changes.lsn, &steps.all),
+            renames,
             order: Order::of(&steps.all),
             steps,
             made: BTreeMap::new(),
@@ -353,7 +357,11 @@ impl BranchMerge {
         let unlinks = matches!(step.action, MergeAction::Remove | MergeAction::Replace);
         // A change by the inode would show under the old name, which stays.
         if (unlinks || step.is_by_inode) && self.not_renamed.contains(&step.old_inode) {
-            return Ok(Tried::without_record(MergeOutcome::NotRenamed));
+            let already = match unlinks {
+                true => Box::pin(self.already_at(step, &step.to)).await?,
+                false => None,
+            };
+            return Ok(already.unwrap_or(Tried::without_record(MergeOutcome::NotRenamed)));
         }
         // The change would show only under names that the branch does not have. New names bring it with their own steps.
         if step.lacks_old_name() {
@@ -365,6 +373,7 @@ impl BranchMerge {
             name: step.to.name.clone(),
         };
         let made = self.made.get(&step.to.parent).copied();
+        let lacks_source = self.renames.lacks_source(&self.fs, step).await?;
         let to = match made {
             _ if step.is_elsewhere => return Ok(Tried::without_record(MergeOutcome::Gone)),
             None => step.to.clone(),
@@ -372,6 +381,9 @@ impl BranchMerge {
             Some(Made::Not) => return Ok(Tried::without_record(MergeOutcome::NoDirectory)),
             // Any free place shows whether the directory can leave.
             Some(Made::Foreseen) if is_move => self.interim_place(step),
+            Some(Made::Foreseen) if lacks_source => {
+                return Ok(Tried::without_record(MergeOutcome::Gone));
+            }
             Some(Made::Foreseen) => return Ok(Tried::without_record(MergeOutcome::Merged)),
         };
         // A new directory has passed this check itself, and hides as much as in the branch.
@@ -379,6 +391,15 @@ impl BranchMerge {
         if !is_checked && Box::pin(self.left_open.keeps_out(step, &to)).await? {
             let already = Box::pin(self.already_at(step, &to)).await?;
             return Ok(already.unwrap_or(Tried::without_record(MergeOutcome::NoDirectory)));
+        }
+        if lacks_source {
+            let done = Box::pin(self.plan(self.op_of(step, &to))).await?;
+            return Ok(Tried::without_record(
+                match self.foresee(step, &to, &done) {
+                    MergeOutcome::Merged => MergeOutcome::Gone,
+                    outcome => outcome,
+                },
+            ));
         }
         let tried = self.send(step, &to).await?;
         match is_move {

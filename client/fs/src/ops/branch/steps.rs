@@ -104,6 +104,8 @@ pub(super) struct Steps {
     pub(super) moved: BTreeSet<u64>,
     /// The directories that the merge removes, each with its parent at the fork.
     pub(super) parents: BTreeMap<u64, u64>,
+    /// The directories that both trees have removed. Their entries have no steps.
+    pub(super) gone: Vec<u64>,
 }
 
 /// An entry of the fork that the branch no longer has in its place.
@@ -267,6 +269,7 @@ impl Builder<'_> {
         }
         let at = Address::below(MAIN_TREE, old.inode, "")?;
         let Some(present) = self.fs.find(&at, When::Head).await? else {
+            self.steps.gone.push(old.inode);
             return Ok(Found::Gone);
         };
         if (present.parent, &present.name) != (slot.parent, &slot.name) {
