@@ -128,7 +128,7 @@ fn rules_set(set: &v1::RulesSet) -> String {
     }
 }
 
-fn mode_word(mode: v1::RetentionMode) -> &'static str {
+pub(crate) fn mode_word(mode: v1::RetentionMode) -> &'static str {
     match mode {
         v1::RetentionMode::Compliance => "compliance",
         v1::RetentionMode::Governance | v1::RetentionMode::None => "governance",

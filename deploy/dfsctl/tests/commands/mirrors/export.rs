@@ -1,6 +1,8 @@
 //! Checks the directory that a rewind has written.
 use super::{address, follows, ok, pair, put};
+use crate::s3::wire::Client;
 use crate::system::System;
+use serde_json::{Value, json};
 use std::os::unix::fs::MetadataExt;
 
 /// `west` has diverged as in [`super::roles_are_exchanged_and_a_former_source_is_rewound`].
@@ -24,13 +26,14 @@ pub(super) fn assert_complete(west: &System) {
     }
     let lines = exported("entries.jsonl").expect("exported");
     let entry = |path: &str| {
-        let parse = |it| serde_json::from_str::<serde_json::Value>(it).expect("JSON");
+        let parse = |it| serde_json::from_str::<Value>(it).expect("JSON");
         lines.lines().map(parse).find(|it| it["path"] == path)
     };
     let [first, link, own] = ["/first", "/link", "/own"].map(|it| entry(it).expect(it));
     assert_eq!(first["xattrs"][0]["value"], "kept");
     assert_eq!(first["acl"]["access"][1]["id"], 1234);
     assert_eq!([&link["target"], &own["branch"]], ["late", "trial"]);
+    assert_eq!(first["object"], Value::Null);
     assert_eq!(entry("/third"), None);
 }
 
@@ -67,4 +70,51 @@ fn a_rewind_names_its_streams_and_exports_the_changes_that_are_left() {
         "{left}"
     );
     follows(&east, put(&west, "second"));
+}
+
+#[test]
+fn a_rewind_warns_of_locked_objects_and_exports_their_locks() {
+    let ((east, s3), west) = (Client::up(), System::up());
+    let enabled = [("x-amz-bucket-object-lock-enabled", "true")];
+    assert_eq!(s3.with("PUT /vault", &enabled, "").status, 200);
+    west.steps(&format!(
+        "repl create mirror west --peer {}",
+        address(&east)
+    ));
+    follows(&west, put(&east, "first"));
+    west.steps("repl promote west --force");
+    let until = "2999-01-01T00:00:00Z";
+    let headers = [
+        ("x-amz-object-lock-mode", "COMPLIANCE"),
+        ("x-amz-object-lock-retain-until-date", until),
+        ("x-amz-meta-from", "camera"),
+        ("x-amz-tagging", "year=2020"),
+    ];
+    let locked = s3.with("PUT /vault/k", &headers, "late");
+    s3.ok("PUT /vault/k", "later");
+
+    let rewind = format!("repl rewind east --peer {} --export out -y", address(&west));
+    let ended = east.run(rewind.split(' '));
+    assert!(
+        ended.code == 0 && ended.stderr.contains("of 1 locked object"),
+        "{ended:?}"
+    );
+    let lines = std::fs::read_to_string(east.path("out/entries.jsonl")).expect("exported");
+    let id = locked.header("x-amz-version-id");
+    let mut entries = lines.lines().flat_map(serde_json::from_str::<Value>);
+    let entry = entries
+        .find(|it| it["object"]["version_id"] == id)
+        .expect(&lines);
+    let (object, retention) = (
+        &entry["object"],
+        json!({"mode": "compliance", "until": until}),
+    );
+    assert_eq!(
+        [&object["retention"], &entry["xattrs"]],
+        [&retention, &json!([])]
+    );
+    assert_eq!(
+        [&object["metadata"]["from"], &object["tags"]["year"]],
+        ["camera", "2020"]
+    );
 }

@@ -1,5 +1,6 @@
 //! `dfsctl repl rewind`: exports what a former source has after the promotion of its mirror, and makes it a mirror of that.
 mod export;
+mod objects;
 
 use super::fork::{self, Fork};
 use super::{

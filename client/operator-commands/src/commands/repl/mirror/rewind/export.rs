@@ -1,11 +1,12 @@
 //! Writes the records, the changes and the entries that a rewind gives up into a local directory.
+use super::objects;
 use crate::commands::log;
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::owner::Names;
-use dfs_cli::{Exit, acl, events, figures, json, quote};
+use dfs_cli::{Exit, acl, ask, events, figures, json, quote};
 use dfs_fs::{Address, Branch, Entry, Fs, Kind, MAIN_TREE, Part, When};
-use dfs_wire::v1::NamedPinKind;
+use dfs_wire::v1::{self, NamedPinKind, RetentionMode};
 use dfs_wire::{Code, Refusal};
 use futures::{StreamExt, TryStreamExt};
 use serde_json::Value;
@@ -41,6 +42,8 @@ struct Met {
     /// The number of written files that are in [`LONG`].
     long: u64,
     unreadable: u64,
+    /// The number of entries of the main tree with an object lock in force.
+    locked: u64,
     /// The inodes and LSNs of the versions in the main tree.
     in_main: BTreeSet<(u64, u64)>,
 }
@@ -84,7 +87,7 @@ impl Written {
 }
 
 impl Export<'_> {
-    /// Returns the number of files, once everything is durable.
+    /// Returns the number of files, once everything is durable. Asks the user if some of them are locked.
     pub(super) async fn write(&self, trim_lsn: u64) -> Outcome<u64> {
         let mut records = Written::create(self.dir.join("records.jsonl"))?;
         let kept = self.lsns.start.max(trim_lsn)..self.lsns.end;
@@ -103,6 +106,7 @@ impl Export<'_> {
             written: 0,
             long: 0,
             unreadable: 0,
+            locked: 0,
             in_main: BTreeSet::new(),
         };
         Box::pin(self.entries(MAIN_TREE, None, &mut met)).await?;
@@ -140,7 +144,26 @@ impl Export<'_> {
         }
         let synced = File::open(self.dir).and_then(|dir| Ok(rustix::fs::syncfs(dir)?));
         synced.map_err(|error| Failure::local("sync", self.dir, &error))?;
+        self.confirm_locks(met.locked)?;
         Ok(met.written)
+    }
+
+    fn confirm_locks(&self, locked: u64) -> Outcome {
+        if locked == 0 {
+            return Ok(());
+        }
+        self.call.messages.warning(&format!(
+            "warning: the promoted cluster may lack the version or the object lock of {} in the export\n  \
+             do: put them there, and set their retentions and legal holds again; {} has these",
+            figures::count(locked, "locked object", "locked objects"),
+            self.dir.join("entries.jsonl").display()
+        ));
+        ask::confirm_at_terminal("give up these locks?", self.call.options.yes)
+    }
+
+    fn is_locked(&self, object: &v1::ObjectInfo) -> bool {
+        let lock = object.lock.unwrap_or_default();
+        lock.has_legal_hold || lock.mode_at(self.call.env.wall_us()) != RetentionMode::None
     }
 
     /// Writes the events of the main tree. Returns false if the oldest ones are no longer kept.
@@ -199,9 +222,14 @@ impl Export<'_> {
             } else if met.in_main.contains(&version) {
                 continue;
             }
-            let (path, whole) = (reached.path(), self.fs.stat_with_xattrs(at, when));
-            let whole = Box::pin(whole).await?;
-            met.list.line(&entry_json(&whole, &path, branch))?;
+            let (path, whole) = (reached.path(), self.fs.stat_with_object(at, when));
+            let mut whole = Box::pin(whole).await?.value;
+            let object = objects::take(&mut whole);
+            let is_locked = tree == MAIN_TREE && object.iter().any(|it| self.is_locked(it));
+            met.locked += u64::from(is_locked);
+            let mut fields = entry_json(&whole, &path, branch);
+            fields["object"] = object.as_ref().map(objects::to_json).into();
+            met.list.line(&fields)?;
             if entry.kind == Kind::File && entry.special.is_none() {
                 Box::pin(self.file(at, top.join(OsStr::from_bytes(&path)), met)).await?;
             }
