@@ -1,15 +1,69 @@
 //! Says why a stream has stopped, and what a person can do.
 
-use dfs_wire::v1::StateCause;
+use dfs_wire::objects::version_text;
+use dfs_wire::v1::{StateCause, StreamPlace};
 use dfs_wire::{Code, Refusal, v1};
 
 use super::end::End;
+use super::write::{Action, Write};
 use super::{Side, Stream, is_of_limit_or_lock};
+
+/// The parts of a write that explain its failure.
+pub(super) struct Attempted {
+    side: Side,
+    place: StreamPlace,
+    /// It is a rename or a link.
+    gives_name: bool,
+    /// The version of S3 that it sends, or 0.
+    version_number: u64,
+}
+
+impl Attempted {
+    pub(super) fn of(write: &Write) -> Attempted {
+        let is_naming = matches!(write.action, Action::Rename { .. } | Action::Link { .. });
+        let object = write.version().and_then(|it| it.object.as_ref());
+        Attempted {
+            side: write.side,
+            place: write.place.clone(),
+            gives_name: is_naming && !write.is_sent,
+            version_number: object.map_or(0, |it| it.version),
+        }
+    }
+}
 
 impl Stream {
     /// Returns the advice for a stream that can never continue, and whose directories are not known.
     pub fn advice_at_end(name: &str) -> String {
         advice(name, None, None)
+    }
+
+    /// Lost bytes are those of the file that was read from the other side.
+    pub(super) async fn explain_failed(&self, refusal: Refusal, failed: &Attempted) -> Refusal {
+        let (side, is_lost) = (failed.side, refusal.is_data_loss());
+        let is_over = refusal.state_cause() == StateCause::QuotaExceeded;
+        if is_over && failed.gives_name {
+            return with_side(refusal, side).advice(quota_advice_for_name(side));
+        }
+        let refusal = match is_lost {
+            true => {
+                let advice =
+                    "Find the file with dfsctl fsck --unreadable, and write it again or remove it";
+                with_side(refusal.advice(advice), side.other())
+            }
+            false => with_side(refusal, side),
+        };
+        if failed.version_number == 0 || !(is_lost || is_over) {
+            return refusal;
+        }
+        let advice = format!(
+            "{}. The stream is sending version {} to {}. A new put keeps that version, so remove it in the {} with aws \
+             s3api delete-object --version-id; if it is locked, that is refused until the lock ends",
+            refusal.get().advice,
+            version_text(failed.version_number),
+            self.path_to(side, &failed.place).await,
+            side.other().word()
+        );
+        refusal.advice(advice)
     }
 }
 
@@ -99,7 +153,7 @@ fn quota_advice(side: Side) -> String {
 
 /// Returns the advice for a rename or a link that exceeds a quota. A shorter file would not help, because that change waits
 /// behind it.
-pub(super) fn quota_advice_for_name(side: Side) -> String {
+fn quota_advice_for_name(side: Side) -> String {
     let (full, sender) = (side.word(), side.other().word());
     format!(
         "Raise the quota in the {full} with dfsctl quota set, or take the change back in the {sender}: move the entry to its \

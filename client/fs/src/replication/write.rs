@@ -14,6 +14,7 @@ use prost::Message;
 use super::backlog::Change;
 use super::contents::Version;
 use super::end::address;
+use super::explain::Attempted;
 use super::nodes::{Node, empty_row, key, newest, row_of, side_of};
 use super::objects::set_tags;
 use super::run::{Stepping, Turn};
@@ -182,7 +183,7 @@ impl Write {
         }
     }
 
-    fn version(&self) -> Option<&Version> {
+    pub(super) fn version(&self) -> Option<&Version> {
         match &self.action {
             Action::Make { version, .. } | Action::Fill { version, .. } => Some(version),
             _ => None,
@@ -452,24 +453,21 @@ impl Stream {
             .version()
             .filter(|_| write.bytes() > super::transfer::LARGE_BYTES)
             .cloned();
-        let gives_name =
-            !write.is_sent && matches!(write.action, Action::Rename { .. } | Action::Link { .. });
+        let attempted = Attempted::of(&write);
         let committed = Box::pin(self.act(&fs, write, to)).await;
         if let Some(version) = large {
             self.saved.note_end(&version, &committed);
         }
         stepping.turn.take().await; // it may have failed before its request
-        Ok(Done {
-            side,
-            noted,
-            position,
-            committed: committed.map_err(|refusal| match explain_failed(refusal, side) {
-                over if gives_name && over.state_cause() == v1::StateCause::QuotaExceeded => {
-                    over.advice(super::explain::quota_advice_for_name(side))
-                }
-                other => other,
-            })?,
-        })
+        match committed {
+            Ok(committed) => Ok(Done {
+                side,
+                noted,
+                position,
+                committed,
+            }),
+            Err(refusal) => Err(Box::pin(self.explain_failed(refusal, &attempted)).await),
+        }
     }
 
     /// Returns the LSN of its record.
@@ -553,15 +551,6 @@ impl Stream {
             Action::Link { to } => Box::pin(fs.link(at, &address(&to)?)).await,
             Action::Remove => Box::pin(fs.remove(at, false)).await,
         }
-    }
-}
-
-/// Explains a failed write to `side`. Lost bytes are those of the file that was read from the other side.
-fn explain_failed(refusal: Refusal, side: Side) -> Refusal {
-    let advice = "Find the file with dfsctl fsck --unreadable, and write it again or remove it";
-    match refusal.is_data_loss() {
-        true => super::with_side(refusal.advice(advice), side.other()),
-        false => super::with_side(refusal, side),
     }
 }
 

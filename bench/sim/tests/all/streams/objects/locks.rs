@@ -373,10 +373,13 @@ fn a_put_above_a_quota_leaves_the_locked_version_current_and_sends_its_bytes_onc
         let putting = source.fs.change_object(&at, put, None, content.ok());
         Box::pin(putting).await.unwrap();
         let mut stored = BTreeSet::new();
+        let refused_id = dfs_wire::objects::version_text(source.versions().await[0].1.version);
         // The last put makes the refused version an earlier one.
         for then in ["", "PUT k 4", ""] {
             let refusal = Box::pin(stream.advance(10)).await.unwrap_err();
             assert_eq!(refusal.state_cause(), v1::StateCause::QuotaExceeded);
+            let advice = &refusal.get().advice;
+            assert!(advice.contains(&refused_id), "{advice}");
             assert_eq!(target.versions().await, before);
             stored.insert(target.stored_extents().await);
             source.s3_all(then).await;
