@@ -115,11 +115,17 @@ impl<'a> Decision<'a> {
         {
             entry.children = 0;
         }
-        if let Some(write) = Box::pin(self.replacement(&own, &partner, change)).await? {
+        let has_successor = change.successor != 0;
+        if has_successor
+            && let Some(write) = Box::pin(self.replacement(&own, &partner, change)).await?
+        {
             return Ok(write);
         }
         if let Some(write) = Box::pin(self.names(&own, &partner, change)).await? {
-            return Box::pin(self.with_successor(write, &partner, change)).await;
+            return match has_successor {
+                true => Box::pin(self.with_successor(write, &partner, change)).await,
+                false => Ok(write),
+            };
         }
         // The removal of this file will lose. Its last writes must not replace bytes that only the partner has.
         if own.entry.is_none() && partner.waiting.latest_us.is_some() && partner.has_passed_bytes()

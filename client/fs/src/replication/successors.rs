@@ -76,10 +76,9 @@ impl Decision<'_> {
     /// rename, so the old file keeps its name if this is refused too.
     async fn refused_successor(&self, change: &Change) -> Result<Option<Write>, Refusal> {
         let side = self.sender;
-        if let Some(freed) = change.from.as_ref().filter(|_| change.successor != 0)
+        if let Some(freed) = &change.from
             && self.attempt.sends_present
-            && self.partner(side, change.successor).await?.is_none()
-            && let successor = self.node(side, change.successor).await?
+            && let Some(successor) = self.unsent_successor(change).await?
             && let [place] = &successor.row.places[..]
             && place.parent != freed.parent
             && let Some(to) = self.same_place(side, place).await?
@@ -96,6 +95,14 @@ impl Decision<'_> {
         Ok(None)
     }
 
+    /// Returns the successor of a change that has one, unless the receiver has it already.
+    async fn unsent_successor(&self, change: &Change) -> Result<Option<Node>, Refusal> {
+        match self.partner(self.sender, change.successor).await? {
+            Some(_) => Ok(None),
+            None => self.node(self.sender, change.successor).await.map(Some),
+        }
+    }
+
     /// Returns the file that gets the name which the change has freed, if it can arrive when `partner` leaves `place`.
     async fn successor(
         &self,
@@ -104,12 +111,11 @@ impl Decision<'_> {
         change: &Change,
     ) -> Result<Option<(Node, Version)>, Refusal> {
         let side = self.sender;
-        if let Some(freed) = change.from.as_ref().filter(|_| change.successor != 0)
+        if let Some(freed) = &change.from
             && partner.waiting.latest_us.is_none()
             && !partner.is_directory()
             && self.same_place(side, freed).await?.as_ref() == Some(place)
-            && self.partner(side, change.successor).await?.is_none()
-            && let successor = self.node(side, change.successor).await?
+            && let Some(successor) = self.unsent_successor(change).await?
             && (!self.attempt.sends_present || successor.row.places.contains(freed))
             && let Some(version) = self.version(&successor, Some(freed), change.lsn()).await?
             && self.can_replace_by(&version)

@@ -173,7 +173,9 @@ fn set_access(
     access: &v1::StreamAccess,
     draft: &mut RecordDraft,
 ) -> Result<(), Unplanned> {
-    let v1::StreamPlace { parent, name } = access.place.clone().unwrap_or_default();
+    let place = access.place.clone().unwrap_or_default();
+    let path = &place.to_path();
+    let v1::StreamPlace { parent, name } = place;
     let inode = draft.done.inode;
     let before = plan.planning.entry(0, parent, &name)?;
     let before = before
@@ -187,11 +189,6 @@ fn set_access(
     if made.is_none() && (inode == 0 || before.inode != inode) {
         return Err(invalid("its attributes are for another entry"));
     }
-    let path = &v1::Path {
-        tree: 0,
-        base_inode: parent,
-        path: name.clone(),
-    };
     let verb = "set attributes of";
     let operation = Operation { verb, path };
     check_mode(operation, access.mode)?;
