@@ -186,7 +186,7 @@ impl Messages {
         }
     }
 
-    pub(crate) fn relative_moment(&self) -> Option<(Moment, u64)> {
+    pub fn relative_moment(&self) -> Option<(Moment, u64)> {
         self.relative_moment.get().copied()
     }
 

@@ -11,6 +11,7 @@ pub(crate) struct Operations(Mutex<BTreeMap<Option<String>, Operation>>);
 pub(crate) struct Recorded {
     pub(crate) id: v1::OperationId,
     pub(crate) profile: Option<String>,
+    pub(crate) has_changes: bool,
 }
 
 impl Operations {
@@ -33,6 +34,7 @@ impl Operations {
         let recorded = recorded.map(|(profile, operation)| Recorded {
             id: operation.id(),
             profile: profile.clone(),
+            has_changes: operation.has_changes(),
         });
         recorded.collect()
     }

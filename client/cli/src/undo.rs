@@ -66,12 +66,7 @@ impl Undoing {
 
     /// Notes that the command replaces contents or attributes with each of its records.
     pub fn replaces(&self) {
-        self.replaces_if(true);
-    }
-
-    /// Corrects that at the end. A command that has changed nothing may still have records.
-    pub fn replaces_if(&self, has_changed: bool) {
-        self.steps().replaces = has_changed && !self.is_silent;
+        self.steps().replaces = !self.is_silent;
     }
 
     /// Must be called before a write that may replace or remove an entry.
@@ -148,14 +143,15 @@ impl Undoing {
             return None;
         }
         let current = current().filter(|_| options.profile().is_none());
-        let commands = recorded.iter().map(|Recorded { id, profile }| {
+        let changing = recorded.iter().filter(|it| it.has_changes);
+        let commands = changing.map(|Recorded { id, profile, .. }| {
             let profile = profile
                 .as_deref()
                 .filter(|it| Some(*it) != current.as_deref());
             format!("{} undo {id}", dfsctl(options, profile))
         });
         let commands: Vec<String> = commands.collect();
-        Some(format!("to undo: {}", commands.join(" && ")))
+        (!commands.is_empty()).then(|| format!("to undo: {}", commands.join(" && ")))
     }
 }
 

@@ -12,10 +12,11 @@ use crate::fs::Fs;
 #[derive(Clone, Debug)]
 pub struct Operation(Arc<Noted>);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Noted {
     id: v1::OperationId,
     has_records: AtomicBool,
+    has_changes: AtomicBool,
 }
 
 impl Operation {
@@ -28,9 +29,18 @@ impl Operation {
         self.0.has_records.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn note(&self, committed: &Committed) {
+    /// Returns whether one of these records has something to undo. Those of pins and of skipped steps have not.
+    pub fn has_changes(&self) -> bool {
+        self.0.has_changes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn note(&self, committed: &Committed, is_of_pin: bool) {
+        use v1::UndoOutcome::{Undone, Unspecified};
         if committed.has_operation {
             self.0.has_records.store(true, Ordering::Relaxed);
+            if !is_of_pin && matches!(committed.undo_outcome, Unspecified | Undone) {
+                self.0.has_changes.store(true, Ordering::Relaxed);
+            }
         }
     }
 }
@@ -43,8 +53,10 @@ impl Fs {
             after_lsn: self.shared.dialog.last_lsn(),
             nonce: self.env().random_u64() as u32,
         };
-        let has_records = AtomicBool::new(false);
-        Operation(Arc::new(Noted { id, has_records }))
+        Operation(Arc::new(Noted {
+            id,
+            ..Noted::default()
+        }))
     }
 
     /// Returns the same client, whose changes belong to this operation, or to none.

@@ -145,6 +145,7 @@ impl Fs {
         mut op: mutate::Op,
     ) -> Result<Committed, Refusal> {
         let has_defaults = self.makes_new && self.give_defaults(&mut op);
+        let is_of_pin = matches!(op, mutate::Op::ChangePin(_));
         let mutate = v1::Mutate {
             op: Some(op),
             if_lsn: self.if_lsn,
@@ -164,7 +165,7 @@ impl Fs {
             self.note_upload(answered.is_ok());
             let committed = answered.map_err(older_build::advise_upgrade)?;
             if let Some(operation) = &self.operation {
-                operation.note(&committed);
+                operation.note(&committed, is_of_pin);
             }
             return Ok(committed);
         }

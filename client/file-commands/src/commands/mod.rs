@@ -167,6 +167,8 @@ impl Command {
                 | Command::Chown(_)
                 | Command::Setfacl(_)
                 | Command::Xattr(_)
+                | Command::Restore(_)
+                | Command::Undo(_)
         )
     }
 

@@ -3,7 +3,6 @@ use crate::itemized::Itemized;
 use crate::safeguard::Guarded;
 use crate::target;
 use dfs_cli::failure::{Failure, Outcome};
-use dfs_cli::moment::Moment;
 use dfs_cli::wrote::Wrote;
 use dfs_cli::{Call, ResolvedAddress, ask, figures, json, quote};
 use dfs_fs::{Code, Refusal, Restore, RestoreChange, RestoreStep, Stream, When};
@@ -50,7 +49,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         Code::NotFound => refusal.advice("Restore that directory, or name another place with --to"),
         _ => refusal,
     })?;
-    if let Some(ago @ Moment::AgoUs(_)) = from.typed.moment.or(call.options.at) {
+    if let Some((ago, _)) = call.messages.relative_moment() {
         // A killed command could not say this at its end.
         let note =
             format!("{ago} is lsn {from_lsn} now; to repeat this restore, use --at {from_lsn}");
@@ -111,7 +110,6 @@ async fn take_steps(
     items: &mut Itemized<'_>,
 ) -> Outcome<Counts> {
     let mut counts = Counts::default();
-    call.undoing.replaces();
     loop {
         let next = restore.next_steps().await.map_err(explain_quota);
         for refusal in restore.take_refused_quotas() {
@@ -120,7 +118,6 @@ async fn take_steps(
             call.messages.warning(&quote::one_line(&text));
         }
         let Some(steps) = next? else {
-            call.undoing.replaces_if(restore.last_lsn() > 0);
             return Ok(counts);
         };
         for RestoreStep { at, change, .. } in steps {

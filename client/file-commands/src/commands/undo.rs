@@ -95,7 +95,6 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let mut undo = Guarded::new(call, place.fs.undo(&args.target, &filter), Undo::snapshot);
     let (mut counts, mut items) = (Counts::default(), Itemized::new(call, "UndoStep"));
     let mut streams = Box::pin(Endangered::read(call, &place)).await;
-    call.undoing.replaces();
     while let Some(done) = undo.next_steps().await? {
         if done.lsn > 0 {
             counts.lsn = done.lsn;
@@ -112,7 +111,6 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
             }
         }
     }
-    call.undoing.replaces_if(counts.lsn > 0);
     counts.denied += undo.hidden();
     counts.too_old += undo.too_old();
     let (named, before_lsn) = match &args.target {

@@ -166,8 +166,9 @@ impl Fs {
         let (from, to) = (from.clone(), to.clone());
         let paths = Paths { from, to };
         work.check(&paths).await?;
-        let begun_lsn = self.resolve(When::Head).await?.lsn;
+        let heard_lsn = self.shared.dialog.last_lsn();
         let present = self.find(&paths.to, When::Head).await?;
+        let begun_lsn = present.as_ref().map_or(heard_lsn, |seen| seen.lsn);
         let top = paths.to.clone();
         let pair = Pair {
             paths,

@@ -516,13 +516,13 @@ fn a_restore_that_a_quota_has_stopped_says_how_to_finish_it() {
     assert_eq!(system.steps("find /w --type f -o name"), "/w/a/f\n");
 }
 
-/// Interrupts a command when it begins with its last argument, which names a cluster that never answers.
-fn interrupted_at_last(system: &System, words: [&str; 2]) -> Ended {
+/// Interrupts a command when it begins with its last source, which names a cluster that never answers.
+fn interrupted_at_last(system: &System, words: [&str; 2], target: Option<&str>) -> Ended {
     let listener = TcpListener::bind("127.0.0.1:0").expect("bound");
     let address = listener.local_addr().expect("an address").to_string();
     system.ok(["profile", "add", words[0], &address]);
     let mut command = system.command(words);
-    command.arg(format!("{}:/x", words[0]));
+    command.arg(format!("{}:/x", words[0])).args(target);
     let piped = command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let child = piped.spawn().expect("it runs");
     let _connection = listener.accept().expect("accepted");
@@ -536,11 +536,11 @@ fn interrupted_at_last(system: &System, words: [&str; 2]) -> Ended {
 fn an_interrupted_command_says_how_to_undo_it_and_which_moment_it_has_read() {
     let system = System::up();
     let made = lsn(&system.ok(["touch", "/a"]));
-    let ended = interrupted_at_last(&system, ["rm", "/a"]);
+    let ended = interrupted_at_last(&system, ["rm", "/a"], None);
     type_in(&system, undo_of(&ended).expect(&ended.stderr));
     system.ok(["stat", "/a"]);
 
-    let said = interrupted_at_last(&system, ["cat", "/a@-0s"]).stderr;
+    let said = interrupted_at_last(&system, ["cat", "/a@-0s"], None).stderr;
     let (_, rest) = said.split_once("the rest, with ").expect(&said);
     let read = rest.split(' ').next().and_then(|it| it.parse::<u64>().ok());
     assert!(read > Some(made), "{said}");
@@ -550,4 +550,20 @@ fn an_interrupted_command_says_how_to_undo_it_and_which_moment_it_has_read() {
     let result: Value = serde_json::from_slice(&ended.stdout).expect("JSON");
     let note = format!(" is lsn {} now", result["from_lsn"]);
     assert!(ended.stderr.contains(&note), "{}", ended.stderr);
+}
+
+#[test]
+fn where_history_is_off_a_restore_counts_lost_files_and_an_interrupted_copy_names_its_snapshot() {
+    let system = System::up();
+    system.write("large", "x".repeat(100_000));
+    let steps = "mkdir /db; retention set /db --history off; put large /db/a; put large /db/b; put large /b";
+    let before = lsn(&system.steps(steps));
+    system.steps("rm /db/a; gc run");
+    let ended = system.run(format!("restore /db --at {before}").split(' '));
+    assert!(String::from_utf8_lossy(&ended.stdout).contains("0 removed, 1 skipped"));
+
+    let said = interrupted_at_last(&system, ["cp", &format!("/b@{before}")], Some("/db/")).stderr;
+    let snapshots = system.steps("snapshot list -o name");
+    let name = snapshots.trim().trim_start_matches("snapshot/");
+    assert!(said.contains(&format!("PATH@snap/{name},")), "{said}");
 }

@@ -35,7 +35,6 @@ pub(super) async fn run(call: &Call, name: &str) -> Outcome {
         "already_merged": counts.already, "conflicts": counts.conflicts,
     }));
     let lsn = merge.last_lsn();
-    call.undoing.replaces_if(lsn > 0);
     let line = counts.line(lsn, dry_run);
     call.output
         .result("BranchMerged", lsn, fields, name.as_bytes(), &line)?;
