@@ -304,6 +304,8 @@ impl Archiver {
             None => Box::new(Box::pin(Chain::resume(&self.archive, number, fs, &self.pin)).await?),
         };
         let chain = slot.insert(chain);
+        // After a failover, the first chunk may take long.
+        self.report_end(chain);
         let until = fs.digest(None).await?;
         let mut reader = chain.reader(&*self.cluster.log).await?;
         loop {
@@ -325,17 +327,18 @@ impl Archiver {
         Ok(chain.end.lsn)
     }
 
+    fn report_end(&self, chain: &Chain) {
+        let (end, report) = (&chain.end, &mut self.progress.lock().report);
+        (report.backup, report.lost_extents) = (chain.backup.number, end.lost_extents);
+        (report.lsn, report.log_time_us) = (end.lsn, end.time_us);
+    }
+
     /// Reports the end of a backup, and moves the pin there unless only bookkeeping lies between them.
     async fn confirm(&self, chain: &Chain) -> Result<(), Refusal> {
         self.archive.check_present().await?;
         let (end, pin) = (&chain.end, self.active_pin().await?);
-        let wanted = {
-            let mut progress = self.progress.lock();
-            progress.report.backup = chain.backup.number;
-            progress.report.lost_extents = end.lost_extents;
-            (progress.report.lsn, progress.report.log_time_us) = (end.lsn, end.time_us);
-            progress.wanted
-        };
+        self.report_end(chain);
+        let wanted = self.progress.lock().wanted;
         let needed_lsn = end.changed_lsn.max(chain.backup.base.snapshot.lsn);
         let is_due = pin.lsn < needed_lsn || pin.lsn + UNPINNED_RECORDS_MAX <= end.lsn;
         if is_due && chain.backup.number >= wanted {

@@ -24,7 +24,8 @@ pub(super) fn to_text(text: &mut String, status: &Status) {
     for report in reports(status) {
         let (name, target) = (&report.name, quote::one_line(&report.target));
         let newest = match report.lsn {
-            0 => "no backup is known yet".to_owned(),
+            0 if report.trouble.is_empty() => "no backup is known yet".to_owned(),
+            0 => "it fails".to_owned(),
             lsn => format!(
                 "newest restorable moment {} old, lsn {lsn}",
                 span(report.age_us())

@@ -135,7 +135,10 @@ pub(super) async fn start(
         }
         return Ok(lsn);
     };
-    let what = format!("stream/{name} exists, but the primary of its source cannot run it");
+    let what = match failing.has_ended {
+        true => format!("stream/{name} cannot be resumed"),
+        false => format!("stream/{name} exists, but the primary of its source cannot run it"),
+    };
     let why = quote::one_line(&failing.trouble);
     let advice = format!("Follow that advice. {}", streams::outlook(failing));
     Err(Failure::new(Exit::of(failing.code()), what, why, advice))
