@@ -8,21 +8,27 @@ full disks, everything must still be readable, and deleting must work. After `gc
 everything is deleted, and each disk must be empty again but for 1 % of its size.
 
 Then a mirror fills its disk. It must follow again after the advice that it prints, and a full one must be promoted.
+
+Last, the disks of materializers with slices are filled. A full spare must join last, and get no slices. If it has some to
+load, `status` must say so, and its advice must work.
 """
 import argparse
+import contextlib
 import itertools
+import json
 import os
 import pathlib
 import random
 import tempfile
 import time
 
-from cluster import PATIENCE, Cluster, Disks, until
+from cluster import PATIENCE, Cluster, Disks, Process, until
 
 OWN = pathlib.Path(__file__).resolve().parents[2] / "target/release/dfsctl"
 UNITS = 3
 FILE_BYTES = 3_000_000
 LEFT_SHARE = 0.01
+LEFT_BYTES = 15_000_000
 
 
 def used(disk):
@@ -128,6 +134,68 @@ def check_mirror(source, mirror, disks):
     print("a full mirror followed again after a drain, and was promoted when it was full again")
 
 
+def fill_up(disk):
+    """Leaves less than the reserve of a store, but enough for it to run."""
+    space = os.statvfs(disk)
+    with (disk / "filler").open("wb") as filler:
+        os.posix_fallocate(filler.fileno(), 0, space.f_bavail * space.f_frsize - LEFT_BYTES)
+
+
+def check_materializers(cluster, disks):
+    disk_of = {}
+
+    def add():
+        disk = disks.add()
+        process = Process(cluster, "materializer", directory=disk / "data")
+        cluster.others.append(process)
+        name = until("it has joined", lambda: named().get(process.address))
+        disk_of[name] = disk
+        return name, process
+
+    def named():
+        with contextlib.suppress(AssertionError):  # no sequencer answers yet
+            return {it["address"]: it["name"] for it in cluster.json("node", "list")["items"]}
+        return {}
+
+    def status():
+        return cluster.call("status").stdout.decode()
+
+    def shares():
+        answer = json.loads(cluster.call("status", "-o", "json").stdout)["slices"]["materializers"]
+        return {f"materializer/{it['node_id']}": it["slices"] for it in answer}
+
+    def settle():
+        cluster.run("shard", "copies", "--wait", "--timeout", "2m")
+
+    def remove(name, process):
+        process.stop()
+        until("it is removed", lambda: cluster.call("node", "remove", name, "--yes").returncode == 0)
+
+    cluster.connect()
+    cluster.run("config", "set", "shard_replicas", 3)
+    second, third, (full, _), roomy = add(), add(), add(), add()
+    cluster.store_files("/small", 400, 12_000, 1)
+    cluster.run("shard", "copies", 2, "--wait")
+    fill_up(disk_of[full])
+    until("the spare is full", lambda: "is full" in status())
+    remove(*third)
+    until("the spare with space has slices", lambda: shares()[roomy[0]])
+    settle()
+    remove(*second)
+    until("the full spare has joined", lambda: "spare" not in status())
+    settle()
+    assert shares()[full] == 0, shares()
+    print("a full spare joined last, and got no slices")
+
+    remove(*roomy)
+    until("the missing copies are a problem", lambda: f"dfsctl node drain {full}" in status())
+    add()
+    cluster.run("node", "drain", full, "--timeout", "2m")
+    settle()
+    assert "too few materializers" not in status(), status()
+    print("a drain of the full materializer brought the missing copies")
+
+
 def main():
     arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     arguments.add_argument("dfsctl", nargs="?", default=str(OWN))
@@ -142,6 +210,8 @@ def main():
         with Cluster(arguments.dfsctl, east, 1, (1, 1), file_copies=1) as source:
             with Cluster(arguments.dfsctl, west, 0, (1, 1), file_copies=1) as mirror:
                 check_mirror(source, mirror, disks)
+        with Cluster(arguments.dfsctl, tempfile.mkdtemp(dir=work), 1, (1, 1), file_copies=1) as cluster:
+            check_materializers(cluster, disks)
 
 
 if __name__ == "__main__":

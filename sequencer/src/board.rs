@@ -208,6 +208,7 @@ impl Seen {
                 rack_is_set: member.rack_set.is_some(),
                 draining: member.draining,
                 primary_of: beat.map(|beat| beat.primary_of.clone()).unwrap_or_default(),
+                store_full: beat.is_some_and(|beat| beat.store_full),
                 access_lsn: beat.map_or(0, |beat| beat.access_lsn),
             }
         });

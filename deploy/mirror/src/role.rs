@@ -174,7 +174,8 @@ fn read(hub: &Hub, caller: &Caller, asked: Option<Asked>) -> Result<v1::Answer, 
     let lag_us = hub.lag_us(hub.mirrored().as_ref());
     let mirrored = hub.mirrored().ok_or_else(|| {
         let why = "this mirror has not loaded a whole state of its source yet";
-        Refusal::new(Code::NotYet, "cannot read", why).advice("See its state: dfsctl repl list")
+        let advice = "It also loads it again after a restart or a failure; dfsctl status says whether it fails";
+        Refusal::new(Code::NotYet, "cannot read", why).advice(advice)
     })?;
     let (mut lsn, now_us) = (mirrored.lsn(), hub.env.wall_us());
     let body = match &asked {

@@ -204,7 +204,7 @@ impl Directory {
         self.disk
             .replace_small(IDENTITY, text.into())
             .await
-            .context("cannot write IDENTITY")
+            .with_context(|| format!("cannot write {}/{IDENTITY}", self.root.display()))
     }
 
     /// Refuses to replace a missing role directory, unless it was on the same disk as this directory.

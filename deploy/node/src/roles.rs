@@ -381,6 +381,7 @@ fn beats(
             wall_us: env.wall_us(),
             units: units.space(),
             stepped_down: progress.stepped_down,
+            store_full: progress.store_full,
             replica_of: progress.replica_of,
             ready_for: progress.ready_for,
             applied_lsn: progress.applied_lsn,

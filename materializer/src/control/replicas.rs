@@ -86,14 +86,17 @@ impl ReplicaSet {
         let count = staying.clone().count();
         if count > self.wanted {
             let surplus = staying.filter(|node| *node != primary);
-            let least_useful =
-                surplus.max_by_key(|node| (is(*node, |it| it.gone), !is_ready(node), *node));
+            let least_useful = surplus.max_by_key(|node| {
+                let (is_gone, is_full) = (is(*node, |it| it.gone), is(*node, |it| it.store_full));
+                (is_gone, !is_ready(node), is_full, *node)
+            });
             return least_useful.map(Duty::RemoveReplica);
         }
         let is_new =
             |it: &&v1::Member| !it.gone && it.may_be_replica() && !self.nodes.contains(&it.node_id);
+        let spares = members.members.iter().filter(is_new);
         if count < self.wanted
-            && let Some(new) = members.members.iter().find(is_new)
+            && let Some(new) = spares.min_by_key(|it| (!it.stepped_down.is_empty(), it.store_full))
         {
             return Some(Duty::AddReplica(new.node_id));
         }

@@ -23,18 +23,23 @@ pub(crate) struct Node {
     pub(crate) rack: String,
     /// For how long it has been away, or unable to write.
     pub(crate) away_us: Option<u64>,
+    /// Its disk is full, so it loads nothing.
+    pub(crate) is_full: bool,
 }
 
 pub(crate) fn total_bytes(map: &v1::SliceMap) -> u64 {
     map.slices.iter().map(|it| it.bytes).sum()
 }
 
-/// The bytes that each running node is to store.
+/// The bytes that each node is to store, for those that can get further slices.
 type Shares = BTreeMap<u64, u64>;
 
-fn empty_shares(nodes: &[Node]) -> Shares {
+/// A full node keeps its slices. Otherwise it would have space again, and get them back.
+fn empty_shares(nodes: &[Node], copies: usize) -> Shares {
     let running = nodes.iter().filter(|it| it.away_us.is_none());
-    running.map(|it| (it.id, 0)).collect()
+    let needs_full = running.clone().filter(|it| !it.is_full).count() < copies;
+    let able = running.filter(|it| needs_full || !it.is_full);
+    able.map(|it| (it.id, 0)).collect()
 }
 
 fn add_share(shares: &mut Shares, node_ids: &[u64], bytes: u64) {
@@ -67,7 +72,7 @@ impl Gap {
 
 /// Gives each slice its number of nodes, spreads them over the racks, and evens their shares out if they differ much.
 pub(crate) fn assign(map: &mut v1::SliceMap, nodes: &[Node]) {
-    let mut shares = empty_shares(nodes);
+    let mut shares = empty_shares(nodes, map.copies as usize);
     for slice in &mut map.slices {
         let limit_us = match slice.node_ids.iter().any(|id| shares.contains_key(id)) {
             true => AWAY_US,

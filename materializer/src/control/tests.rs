@@ -208,7 +208,7 @@ fn replica_set(nodes: &[u64], wanted: usize) -> ReplicaSet {
     }
 }
 
-/// Each letter is a materializer, from node 1 on: ready, catching up, draining, or gone.
+/// Each letter is a materializer, from node 1 on: ready, catching up, draining, gone, or full.
 fn in_states(letters: &str) -> Vec<v1::Member> {
     let member = |(node_id, state): (u64, char)| v1::Member {
         node_id,
@@ -217,21 +217,31 @@ fn in_states(letters: &str) -> Vec<v1::Member> {
         ready_for: Vec::from_iter((state != 'c').then_some(CONTROL_SHARD)),
         draining: state == 'd',
         gone: state == 'g',
+        store_full: state == 'f',
         ..Default::default()
     };
     (1..).zip(letters.chars()).map(member).collect()
 }
 
-/// FOLD-T7. Node 1 is the primary.
+/// Returns the next change of a set that is to have two replicas. Node 1 is the primary.
+fn change(nodes: &[u64], letters: &str) -> Option<Duty> {
+    let members = v1::Members {
+        members: in_states(letters),
+        ..v1::Members::default()
+    };
+    replica_set(nodes, 2).next_change(1, &members)
+}
+
+#[test]
+fn a_materializer_with_a_full_disk_joins_last_and_leaves_first() {
+    assert_eq!(change(&[1], "rfr"), Some(Duty::AddReplica(3)));
+    assert_eq!(change(&[1], "rf"), Some(Duty::AddReplica(2)));
+    assert_eq!(change(&[1, 2, 3], "rfr"), Some(Duty::RemoveReplica(2)));
+}
+
+/// FOLD-T7
 #[test]
 fn a_draining_replica_leaves_when_its_successor_can_serve() {
-    let change = |nodes: &[u64], letters| {
-        let members = v1::Members {
-            members: in_states(letters),
-            ..v1::Members::default()
-        };
-        replica_set(nodes, 2).next_change(1, &members)
-    };
     assert_eq!(change(&[1, 2], "rd"), Some(Duty::RemoveReplica(2)));
     assert_eq!(
         change(&[1, 2, 3], "rcr"),

@@ -373,8 +373,9 @@ impl RoleHub {
         let standing = self.standing.load_full();
         let serves = standing.role != ShardRole::CatchingUp && standing.halted.is_empty();
         let leads = standing.is_serving_primary();
+        let store_full = self.store_full.load(Ordering::Relaxed);
         // FOLD-T6: the primary serves until another replica takes the shard.
-        let offers = standing.role == ShardRole::Primary && self.store_full.load(Ordering::Relaxed);
+        let offers = standing.role == ShardRole::Primary && store_full;
         let is_ready = is_replica && serves && !stepped_down && self.published.doubt().is_none();
         let of_shard = |yes: bool| if yes { vec![self.shard] } else { Vec::new() };
         let inventory = self.reports.inventory.load();
@@ -382,6 +383,7 @@ impl RoleHub {
             applied_lsn: self.published.applied_lsn(),
             durable_lsn: self.durable_lsn.load(Ordering::Relaxed),
             stepped_down: of_shard(stepped_down || offers),
+            store_full,
             replica_of: of_shard(is_replica),
             ready_for: of_shard(is_ready),
             primary_of: of_shard(leads && !stepped_down),

@@ -350,10 +350,11 @@ fn of(error: &fjall::Error) -> ViewError {
         .find(|it| it.is::<std::io::Error>())
         .unwrap_or(first)
         .to_string();
-    if matches!(error, fjall::Error::Poisoned | fjall::Error::Locked) {
-        return ViewError::Failed(text);
-    }
     match DiskFailure::behind(error) {
+        _ if matches!(error, fjall::Error::Poisoned) => {
+            ViewError::Failed("its disk has refused an earlier write, or is full".into())
+        }
+        _ if matches!(error, fjall::Error::Locked) => ViewError::Failed(text),
         Some(DiskFailure::Full) => ViewError::Full(text),
         Some(DiskFailure::Refused(lack)) => ViewError::Refused { why: text, lack },
         Some(DiskFailure::Unavailable) => ViewError::Failed(text),

@@ -146,7 +146,7 @@ pub enum ViewError {
     Disagree(String),
     /// The store is damaged, or contains data that this build cannot read. It must be moved to another place, and the
     /// log folded again.
-    #[error("the store has data that this build cannot read: {0}")]
+    #[error("the store is damaged, or has data that this build cannot read: {0}")]
     Format(String),
     /// The rows can be read, but the fold has not written them (FOLD-X4c). The log must be folded again.
     #[error("a row of the store is damaged: its checksum is not the one that was written")]

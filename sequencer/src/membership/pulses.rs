@@ -29,7 +29,7 @@ struct Pulse {
 
 impl Pulses {
     /// Notes a beat of a registered incarnation. Returns true if the members must be informed: the node has returned,
-    /// has given up a role, or the space on one of its units has changed.
+    /// has given up a role, or the space of its store or of a unit has changed.
     pub(crate) fn beat(&mut self, beat: v1::Beat, stream: u64, now_us: u64) -> bool {
         let former = self.nodes.get(&beat.node_id);
         if former.is_some_and(|pulse| pulse.stream > stream) {
@@ -39,6 +39,7 @@ impl Pulses {
             former.beating
                 && former.beat.incarnation == beat.incarnation
                 && former.beat.stepped_down == beat.stepped_down
+                && former.beat.store_full == beat.store_full
                 && room_of(&former.beat) == room_of(&beat)
         });
         let pulse = Pulse {

@@ -546,6 +546,8 @@ fn successor(seen: &Seen) -> String {
     let removal = |(it, _): &(v1::Member, _)| removal::command(it.node_id, risk(it).as_ref());
     let replaced = Vec::from_iter(all().filter(|(_, answer)| is_replaced(answer)).map(removal));
     let away = Vec::from_iter(all().filter(|(member, _)| member.gone).map(removal));
+    let full = room::full_materializers(seen).map(|(it, _)| format!("materializer/{}", it.node_id));
+    let full = Vec::from_iter(full).join(", ");
     if all()
         .any(|(it, answer)| answer.is_err() && matches!(risk(it), Some(Irreplaceable::Known(_))))
     {
@@ -563,6 +565,10 @@ fn successor(seen: &Seen) -> String {
         let removals = replaced.join(" && ");
         format!(
             "remove the materializers that were replaced, so that another one takes over: {removals}"
+        )
+    } else if !full.is_empty() {
+        format!(
+            "free some space on the full disks of {full}, and start the materializers that are away"
         )
     } else {
         "wait some seconds until another one takes over; if none does, start those that are away"

@@ -4,6 +4,7 @@
 use super::Seen;
 use super::gather::is_replaced;
 use dfs_cli::figures;
+use dfs_wire::roles::ShardRole;
 use dfs_wire::{Code, Refusal, v1};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -92,13 +93,15 @@ pub(crate) struct Share<'a> {
     is_out_of_reach: bool,
     /// Another node has its address, so it cannot be started again.
     pub(crate) is_replaced: bool,
+    /// Its disk is full, so it loads nothing.
+    pub(crate) is_full: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum State {
     Settled,
     Moving,
-    /// It does not answer, has halted, or doubts its state.
+    /// It does not answer, has halted, doubts its state, or tries to catch up on a full disk.
     Away,
 }
 
@@ -124,6 +127,9 @@ impl<'a> Share<'a> {
         let own = places.filter(|(_, it)| map.copies == 0 || it.node_ids.contains(&member.node_id));
         let assigned: Vec<u32> = own.clone().map(|(place, _)| place).collect();
         let serving = (answer.ok()).filter(|it| it.halted.is_empty() && it.doubt.is_empty());
+        // Such a store opens and fails again and again.
+        let serving =
+            serving.filter(|it| !it.full || it.shard_role() != Some(ShardRole::CatchingUp));
         let report = serving.and_then(|it| of.report(it));
         let report = report.filter(|it| it.map.as_ref().is_some_and(|it| it.lsn == map.lsn));
         let state = match (serving, report) {
@@ -139,6 +145,7 @@ impl<'a> Share<'a> {
             held: report.map(|it| &it.held[..]),
             partly_held: report.map_or(&[], |it| &it.partly_held[..]),
             is_replaced: is_replaced(reply),
+            is_full: answer.is_ok_and(|it| it.full),
             is_out_of_reach: !member.gone && answer.is_err_and(|it| it.code() == Code::Unavailable),
         }
     }
@@ -158,7 +165,7 @@ impl<'a> Share<'a> {
         self.state != State::Away
     }
 
-    fn may_hold(&self, place: u32) -> bool {
+    pub(crate) fn may_hold(&self, place: u32) -> bool {
         self.runs() && self.held.is_none_or(|held| held.contains(&place))
     }
 

@@ -5,6 +5,7 @@ use super::super::problems::slices::{irreplaceable, unreadable};
 use super::super::slices::{Divided, Slices};
 use super::super::{Health, Seen, health};
 use super::{closed_stripe, seen, whats};
+use dfs_wire::roles::ShardRole;
 use dfs_wire::{Code, Refusal, v1};
 use prost::Message;
 
@@ -91,6 +92,35 @@ fn a_move_and_a_merge_are_no_problem() {
         assert_eq!(health(&seen), Health::Healthy);
         assert!(!entries(&seen).are_settled());
     }
+}
+
+#[test]
+fn a_copy_that_a_full_disk_cannot_load_is_a_problem() {
+    let mut seen = holding([&[1], &[0, 1], &[]]);
+    seen.status.materializers[2].1.as_mut().unwrap().full = true;
+    let act = advice(&seen, "too few materializers store 1 slice, because");
+    assert!(act.ends_with("dfsctl node drain materializer/2"), "{act}");
+
+    // Its role has failed and is opened again, so it has no report yet.
+    let answer = seen.status.materializers[2].1.as_mut().unwrap();
+    (answer.role, answer.slices) = (ShardRole::CatchingUp.as_str().into(), None);
+    assert_eq!(entries(&seen).short(), [0]);
+}
+
+#[test]
+fn nobody_is_advised_to_wait_for_replicas_whose_disks_are_full() {
+    let mut seen = without_primary(1);
+    seen.status.materializers = holding([&[1], &[0, 1], &[0]]).status.materializers;
+    for (member, answer) in &mut seen.status.materializers {
+        let answer = answer.as_mut().unwrap();
+        (member.replica_of, answer.role) = (vec![0], "replica".into());
+        answer.full = member.node_id > 0;
+    }
+    let act = advice(&seen, "no materializer is the primary");
+    assert!(
+        act.contains("disks of materializer/1, materializer/2"),
+        "{act}"
+    );
 }
 
 #[test]

@@ -175,7 +175,7 @@ fn place_tails(parts: &mut [Part], copies: usize, nodes: &[Node], aim: u64) {
     {
         return; // the restart of a machine moves nothing
     }
-    let (mut shares, racks) = (empty_shares(nodes), Racks::of(nodes));
+    let (mut shares, racks) = (empty_shares(nodes, copies), Racks::of(nodes));
     for Part { slice, growth } in &*parts {
         let bytes = match growth {
             Growth::Unlikely => slice.bytes,

@@ -20,6 +20,7 @@ fn in_racks(racks: &str) -> Vec<Node> {
         id,
         rack: rack.into(),
         away_us: None,
+        is_full: false,
     };
     (1..).zip(racks.chars()).map(node).collect()
 }
@@ -209,6 +210,25 @@ fn a_node_that_is_away_loses_its_slices_sooner_if_it_has_the_only_copy() {
                 .all(|it| it.node_ids.len() == copies as usize)
         );
     }
+}
+
+#[test]
+fn a_full_node_keeps_its_slices_and_gets_others_only_if_too_few_have_space() {
+    let mut nodes = running(4);
+    let before = arranged(2, &nodes);
+    let mut map = before.clone();
+    nodes[3].is_full = true;
+    assign(&mut map, &nodes);
+    assert_eq!(share(&map, 4), share(&before, 4));
+
+    nodes.remove(0);
+    assign(&mut map, &nodes);
+    assert_eq!(share(&map, 4), share(&before, 4));
+    assert!(map.slices.iter().all(|it| it.node_ids.len() == 2));
+
+    nodes.remove(0);
+    assign(&mut map, &nodes);
+    assert_eq!(share(&map, 4), super::total_bytes(&map));
 }
 
 #[test]

@@ -59,6 +59,7 @@ pub struct Progress {
     pub durable_lsn: u64,
     /// The shards that this node has stepped down from, or that it offers to another replica (FOLD-T4, T6).
     pub stepped_down: Vec<u64>,
+    pub store_full: bool,
     /// The shards whose replica set includes this node, and which of them it could serve alone.
     pub replica_of: Vec<u64>,
     pub ready_for: Vec<u64>,

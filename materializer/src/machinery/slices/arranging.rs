@@ -147,9 +147,12 @@ impl Arranger {
                 false => self.away_since.remove(&id).and(None),
             };
             if replicas.contains(&id) && !member.removed {
-                let away_us = away.map(|it| it.as_micros() as u64);
-                let rack = member.rack.clone();
-                nodes.push(Node { id, rack, away_us });
+                nodes.push(Node {
+                    id,
+                    rack: member.rack.clone(),
+                    away_us: away.map(|it| it.as_micros() as u64),
+                    is_full: member.store_full,
+                });
             }
         }
         nodes

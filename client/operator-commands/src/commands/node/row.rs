@@ -62,6 +62,8 @@ pub(super) struct Row {
     pub(super) state: State,
     /// It is a materializer for which the replica set has no room.
     is_spare: bool,
+    /// It is a materializer whose process runs, and whose role does not.
+    is_failing: bool,
     /// `None`: not known. Only a leader knows which members are live.
     pub(super) live: Option<bool>,
     rack: String,
@@ -132,10 +134,10 @@ impl Row {
         let figure = |figure: Option<u64>| figure.map_or("-".into(), |figure| figure.to_string());
         let mut cells = vec![
             self.name.to_string(),
-            if self.is_spare {
-                "spare"
-            } else {
-                self.state.word()
+            match (self.is_failing, self.is_spare) {
+                (true, _) => "failing",
+                (_, true) => "spare",
+                _ => self.state.word(),
             }
             .into(),
             match self.live {
@@ -164,6 +166,7 @@ impl Row {
         Item {
             json: json!({
                 "name": self.name.to_string(), "state": self.state.word(), "live": self.live, "spare": self.is_spare,
+                "failing": self.is_failing,
                 "node_id": self.node_id, "address": self.address, "rack": self.rack, "directory": self.directory,
                 "applied": self.applied, "matched": self.matched, "lag": self.lag,
                 "last_copy_stripes": self.alone.0, "last_copy_extents": self.last_extents(),
@@ -238,6 +241,7 @@ fn process(name: Named, member: &v1::Member) -> Row {
         directory: String::new(),
         state: State::Active,
         is_spare: false,
+        is_failing: false,
         live: Some(!member.gone),
         rack: member.rack.clone(),
         applied: None,
@@ -263,6 +267,7 @@ fn sequencer(status: &v1::GroupStatus, all: &v1::Members, member: &v1::GroupMemb
         directory: String::new(),
         state,
         is_spare: false,
+        is_failing: false,
         live: Some(member.live),
         rack: process
             .map(|process| process.rack.clone())
@@ -286,6 +291,7 @@ fn unit(unit: &v1::UnitRef) -> Row {
             is_removed: unit.returned,
         },
         is_spare: false,
+        is_failing: false,
         live: Some(unit.live),
         rack: unit.rack.clone(),
         applied: None,
@@ -298,12 +304,16 @@ fn unit(unit: &v1::UnitRef) -> Row {
 
 fn materializer(status: &v1::GroupStatus, member: &v1::Member) -> Row {
     let last = status.next_lsn.saturating_sub(1);
+    let is_unable = !member.stepped_down.is_empty() && member.ready_for.is_empty();
+    // There it may only have lost the link to the source.
+    let is_mirror = status.members.as_ref().is_some_and(|it| it.is_mirror);
     Row {
         state: if member.draining {
             State::Draining
         } else {
             State::Active
         },
+        is_failing: is_unable && !member.gone && !is_mirror,
         applied: Some(member.applied_lsn),
         lag: Some(last.saturating_sub(member.applied_lsn)),
         ..process(Named::Materializer(member.node_id), member)

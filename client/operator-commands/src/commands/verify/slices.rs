@@ -106,7 +106,7 @@ fn outcome(slices: &[v1::SliceCopies]) -> Outcome {
             Exit::Partial,
             format!("cannot compare all copies of {some}"),
             "materializers are away, behind, or moving slices",
-            "Start the materializers that dfsctl status lists as silent. Then run dfsctl shard copies --wait, and this command again",
+            "Solve the problems that dfsctl status lists. Then run dfsctl shard copies --wait, and this command again",
         ),
         Verdict::Different => Failure::new(
             Exit::Violation,

@@ -22,6 +22,12 @@ pub(crate) fn is_full(total: u64, available: u64) -> bool {
     space.beyond_headroom() == 0
 }
 
+/// Returns whether the data directory of a process is on a full disk.
+pub(super) fn is_full_at(seen: &Seen, address: &str) -> bool {
+    let space = seen.space_at(address);
+    space.is_some_and(|it| it.beyond_headroom() == 0)
+}
+
 /// Returns the refusal of a process that answers for a role that does not run.
 pub(super) fn cause<T>(answer: &Result<T, Refusal>) -> Option<&Refusal> {
     answer.as_ref().err().filter(|it| it.code() == Code::State)

@@ -1,10 +1,25 @@
 //! Finds the problems of the materializers of a mirror, which has no primary.
-use super::{Problem, unwell};
+use super::{Problem, disks, unwell};
 use crate::status::{Seen, mirror};
 use dfs_cli::{figures, quote};
+use dfs_wire::roles::RoleName;
 
 /// A mirror is behind after this time, as in the alert.
 const LAG_US: u64 = 300_000_000;
+
+/// A process that also has a log unit is left out, because the unit reports its disk.
+fn full_disks(seen: &Seen) -> impl Iterator<Item = Problem> {
+    let members = seen.status.materializers.iter().map(|(member, _)| member);
+    let full =
+        members.filter(|it| !it.runs(RoleName::Unit) && disks::is_full_at(seen, &it.address));
+    full.map(|member| {
+        let what = format!(
+            "the disk of the materializer of node {} is full: once its store fails, it can neither serve reads nor be promoted",
+            member.node_id
+        );
+        Problem::of(what).act(disks::FREE_OWN_SPACE)
+    })
+}
 
 pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
     let status = &seen.status;
@@ -12,6 +27,7 @@ pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
     let mut found: Vec<_> = members
         .filter_map(|(member, answer)| unwell(seen, member, answer))
         .collect();
+    found.extend(full_disks(seen));
     let Some(report) = mirror::report(status) else {
         let what = "no materializer of the mirror answers: nothing is copied or served";
         found.push(Problem::of(what).act("start one of them").stops(true));
@@ -33,7 +49,11 @@ pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
     }
     if mirror::reports(status).all(|it| it.lsn == 0) {
         let what = format!("the mirror {name} has not loaded a whole state of its source yet");
-        found.push(Problem::of(what).stops(true));
+        let act = match report.trouble.is_empty() {
+            true => String::new(),
+            false => format!("find out why it fails, and what it has stored: {see}"),
+        };
+        found.push(Problem::of(what).act(act).stops(true));
     }
     if report.lost_extents > 0 {
         let extents = figures::count(report.lost_extents, "extent", "extents");

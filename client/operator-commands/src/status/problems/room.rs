@@ -255,6 +255,19 @@ pub(super) fn free_space(seen: &Seen, id: u64) -> String {
     )
 }
 
+/// A materializer, with its status if its role runs.
+type Full<'a> = (&'a v1::Member, Option<&'a v1::MaterializerStatusAnswer>);
+
+/// The error of a failed store does not always say that its disk is full, but the process knows that.
+pub(super) fn full_materializers(seen: &Seen) -> impl Iterator<Item = Full<'_>> {
+    let is_full = |member: &v1::Member| disks::is_full_at(seen, &member.address);
+    let all = seen.status.materializers.iter();
+    all.filter_map(move |(member, reply)| match reply {
+        Ok(answer) => answer.full.then_some((member, Some(answer))),
+        Err(_) => (disks::cause(reply).is_some() && is_full(member)).then_some((member, None)),
+    })
+}
+
 /// Reports full disks of materializers, unless the disk was already reported for a unit. If the disk of the primary is
 /// full, it refuses all writes except deletions, even if the units have space (FOLD-P0).
 pub(super) fn full_stores(seen: &Seen) -> Vec<Problem> {
@@ -264,14 +277,13 @@ pub(super) fn full_stores(seen: &Seen) -> Vec<Problem> {
     let is_told = |it: &v1::MaterializerStatusAnswer| {
         it.disk != 0 && reported_disks.contains(&it.disk) && (is_stopped || !it.is_primary())
     };
-    let answers = seen.status.materializers.iter();
-    let answers = answers.filter_map(|(member, answer)| Some((member, answer.as_ref().ok()?)));
-    let full = answers.filter(|(_, it)| it.full && !is_told(it));
-    let problem = |(member, answer): (&v1::Member, &v1::MaterializerStatusAnswer)| {
-        let (id, is_primary) = (member.node_id, answer.is_primary());
-        let refuses = match is_primary {
-            true => "it accepts only deletions",
-            false => "if it becomes the primary, it will accept only deletions",
+    let full = full_materializers(seen).filter(|(_, answer)| !answer.is_some_and(is_told));
+    let problem = |(member, answer): Full<'_>| {
+        let (id, is_primary) = (member.node_id, answer.is_some_and(|it| it.is_primary()));
+        let refuses = match answer {
+            None => "its store may have failed because of that",
+            Some(_) if is_primary => "it accepts only deletions",
+            Some(_) => "its store may soon fail, and as the primary it would accept only deletions",
         };
         let what = format!("the disk of the materializer of node {id} is full: {refuses}");
         let needed = seen

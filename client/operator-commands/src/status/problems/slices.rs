@@ -53,7 +53,24 @@ pub(crate) fn of(seen: &Seen, slices: &Slices<'_>) -> Vec<Problem> {
             &format!("other replicas, if there are any, get the {parts} after 5 minutes");
         found.push(Problem::of(what).act(advice(slices, &short, otherwise)));
     }
+    found.extend(unloaded(slices, &short));
     found
+}
+
+/// Reports the running materializers that cannot load the missing copies.
+fn unloaded(slices: &Slices<'_>, short: &[u32]) -> impl Iterator<Item = Problem> {
+    let shares = slices.shares.iter();
+    let full = shares.filter(|it| it.is_full && it.state != State::Away);
+    full.filter_map(move |share| {
+        let lacks = |place: &&u32| short.contains(place) && !share.may_hold(**place);
+        let count = share.assigned.iter().filter(lacks).count();
+        let (id, counted) = (share.member.node_id, slices.of.counted(count));
+        let what = format!("too few materializers store {counted}, because the disk of materializer/{id} is full");
+        let act = format!(
+            "free some space on that disk; or, if other materializers have space: dfsctl node drain materializer/{id}"
+        );
+        (count > 0).then(|| Problem::of(what).act(act))
+    })
 }
 
 /// Describes the slices and buckets that may be lost with a materializer, because they cannot be computed again.
