@@ -550,7 +550,7 @@ fn a_rename_brings_no_file_back_that_the_main_tree_has_removed() {
         processes.until_newest_format().await;
         let at_fork = "mkdir d/e, put d/e/f x, put f yy, put other zzz";
         // The last two are the conflicts, and the files in the main tree after the merge.
-        let cases: [(&str, &str, &[&str], &str); 9] = [
+        let cases: [(&str, &str, &[&str], &str); 12] = [
             ("mv f g", "rm f", &["/g"], "d/e/f other"),
             ("mv f g", "mv f h", &["/g"], "d/e/f h other"),
             ("mv f g", "mv f g", &[], "d/e/f g other"),
@@ -560,6 +560,9 @@ fn a_rename_brings_no_file_back_that_the_main_tree_has_removed() {
             ("mv d/e/f g, rm d", "rm d", &["/g"], "f other"),
             ("mv d/e/f g", "mv d c", &[], "f g other"),
             ("ln f g", "rm f", &[], "d/e/f g other"),
+            ("mv f g, mv d f", "rm f", &["/g"], "f/e/f other"),
+            ("mv f g, mkdir f", "rm f", &[], "d/e/f g other"),
+            ("mv d/e/f t, rm d, mv t d", "rm d", &[], "d f other"),
         ];
         for (in_branch, in_main, skipped, wanted) in cases {
             let trial = next_case(&fs, at_fork, in_branch).await;
@@ -572,6 +575,10 @@ fn a_rename_brings_no_file_back_that_the_main_tree_has_removed() {
             let files: Vec<String> = paths.filter(|it| !it.ends_with('/')).collect();
             assert_eq!(files.join(" "), wanted, "{in_branch}; {in_main}");
         }
+        // The file is still there if its directory was only made again.
+        let trial = next_case(&fs, at_fork, "mv d/e/f g, rm d").await;
+        run_all(&fs, MAIN_TREE, "rm d, mkdir d/e, put d/e/f x").await;
+        assert_eq!(conflicts(&fs, &trial).await, ["/d"]);
     });
 }
 

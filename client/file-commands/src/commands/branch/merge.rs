@@ -107,6 +107,10 @@ fn words_of(outcome: MergeOutcome) -> (&'static str, &'static str) {
         MergeOutcome::Already => ("already-merged", ""),
         MergeOutcome::Changed => ("changed", "it was changed in the main tree too"),
         MergeOutcome::Gone => ("gone", "it was moved or removed in the main tree"),
+        MergeOutcome::OldNameGone => (
+            "old-name-gone",
+            "the branch has renamed this file, and the main tree has moved or removed it; to keep it, copy it from the branch",
+        ),
         MergeOutcome::NameTaken => ("name-taken", "another entry has its name in the main tree"),
         MergeOutcome::NoDirectory => (
             "no-directory",

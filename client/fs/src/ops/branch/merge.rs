@@ -52,6 +52,8 @@ pub enum MergeOutcome {
     NotRenamed,
     /// An object lock protects the entry, or an object below it.
     Locked,
+    /// The branch has renamed the file, and the main tree has moved or removed it. So it does not get its new name.
+    OldNameGone,
 }
 
 impl MergeOutcome {
@@ -292,7 +294,7 @@ impl BranchMerge {
         let tried = self.arrive(step).await?;
         if matches!(
             tried.outcome,
-            MergeOutcome::Gone | MergeOutcome::NoDirectory
+            MergeOutcome::Gone | MergeOutcome::OldNameGone | MergeOutcome::NoDirectory
         ) && let Some(settled) = Box::pin(self.find_copy(step)).await?
         {
             return Ok(settled);
@@ -373,7 +375,7 @@ impl BranchMerge {
             name: step.to.name.clone(),
         };
         let made = self.made.get(&step.to.parent).copied();
-        let lacks_source = self.renames.lacks_source(&self.fs, step).await?;
+        let lacks_source = self.renames.lacks_source(step).await?;
         let to = match made {
             _ if step.is_elsewhere => return Ok(Tried::without_record(MergeOutcome::Gone)),
             None => step.to.clone(),
@@ -382,7 +384,7 @@ impl BranchMerge {
             // Any free place shows whether the directory can leave.
             Some(Made::Foreseen) if is_move => self.interim_place(step),
             Some(Made::Foreseen) if lacks_source => {
-                return Ok(Tried::without_record(MergeOutcome::Gone));
+                return Ok(Tried::without_record(MergeOutcome::OldNameGone));
             }
             Some(Made::Foreseen) => return Ok(Tried::without_record(MergeOutcome::Merged)),
         };
@@ -396,7 +398,7 @@ impl BranchMerge {
             let done = Box::pin(self.plan(self.op_of(step, &to))).await?;
             return Ok(Tried::without_record(
                 match self.foresee(step, &to, &done) {
-                    MergeOutcome::Merged => MergeOutcome::Gone,
+                    MergeOutcome::Merged => MergeOutcome::OldNameGone,
                     outcome => outcome,
                 },
             ));

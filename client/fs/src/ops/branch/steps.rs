@@ -73,6 +73,8 @@ pub(super) struct Step {
     pub(super) names: Option<u64>,
     /// Its name belonged to a directory at the fork.
     pub(super) replaces_directory: bool,
+    /// It replaces an entry with one of another kind.
+    pub(super) changes_kind: bool,
     /// The branch has changed the file through a name that is gone, so the change is listed by the inode. The path and the
     /// places are those of another name of the fork, if the branch still has one.
     pub(super) is_by_inode: bool,
@@ -104,15 +106,21 @@ pub(super) struct Steps {
     pub(super) moved: BTreeSet<u64>,
     /// The directories that the merge removes, each with its parent at the fork.
     pub(super) parents: BTreeMap<u64, u64>,
-    /// The directories that both trees have removed. Their entries have no steps.
-    pub(super) gone: Vec<u64>,
+    /// The directories that both trees have removed, with their paths. Their entries have no steps.
+    pub(super) gone: Vec<(u64, Bytes)>,
 }
 
 /// An entry of the fork that the branch no longer has in its place.
 struct Old {
     path: Bytes,
     inode: u64,
-    is_directory: bool,
+    kind: v1::Kind,
+}
+
+impl Old {
+    fn is_directory(&self) -> bool {
+        self.kind == v1::Kind::Directory
+    }
 }
 
 /// Where the main tree has a directory of the fork.
@@ -215,7 +223,7 @@ impl Builder<'_> {
             let old = Old {
                 path: change.path.clone(),
                 inode: before.inode,
-                is_directory: is_directory(before),
+                kind: before.kind(),
             };
             self.removed.insert(to.clone(), old);
         }
@@ -234,12 +242,13 @@ impl Builder<'_> {
             (step.action, step.makes) = (MergeAction::Move, None);
             (step.before, step.old_inode) = (Some(Slot::of(change.origin.as_ref())), new.inode);
         } else if let Some(old) = self.removed.remove(&to) {
+            step.replaces_directory = old.is_directory();
             match self.remove_entries(&to, &old).await? {
                 Found::InPlace => {
                     (step.action, step.old_inode) = (MergeAction::Replace, old.inode);
                     step.before = Some(to);
-                    step.replaces_directory = old.is_directory;
-                    if old.is_directory && is_directory(new) {
+                    step.changes_kind = old.kind != new.kind();
+                    if old.is_directory() && is_directory(new) {
                         (step.action, step.makes) = (MergeAction::Change, None);
                         step.changes_directory = true;
                         self.remade.insert(new.inode, old.inode);
@@ -264,12 +273,12 @@ impl Builder<'_> {
     /// Marks the entries that a directory had at the fork as removed, if the main tree still has it in its place. Any other
     /// entry counts as in its place: its step finds out.
     async fn remove_entries(&mut self, slot: &Slot, old: &Old) -> Result<Found, Refusal> {
-        if !old.is_directory {
+        if !old.is_directory() {
             return Ok(Found::InPlace);
         }
         let at = Address::below(MAIN_TREE, old.inode, "")?;
         let Some(present) = self.fs.find(&at, When::Head).await? else {
-            self.steps.gone.push(old.inode);
+            self.steps.gone.push((old.inode, old.path.clone()));
             return Ok(Found::Gone);
         };
         if (present.parent, &present.name) != (slot.parent, &slot.name) {
@@ -284,7 +293,7 @@ impl Builder<'_> {
             let child = Old {
                 path: [&old.path[..], b"/", &entry.name[..]].concat().into(),
                 inode: entry.inode,
-                is_directory: entry.is_directory(),
+                kind: entry.kind.into(),
             };
             let (parent, name) = (old.inode, entry.value.name);
             self.removed.insert(Slot { parent, name }, child);
