@@ -161,11 +161,13 @@ def check_materializers(cluster, disks):
         return cluster.call("status").stdout.decode()
 
     def shares():
-        answer = json.loads(cluster.call("status", "-o", "json").stdout)["slices"]["materializers"]
-        return {f"materializer/{it['node_id']}": it["slices"] for it in answer}
+        answer = json.loads(cluster.call("status", "-o", "json").stdout)
+        both = zip(answer["slices"]["materializers"], answer["block_map"]["materializers"])
+        return {f"materializer/{one['node_id']}": one["slices"] + other["buckets"] for one, other in both}
 
     def settle():
-        cluster.run("shard", "copies", "--wait", "--timeout", "2m")
+        for which in [], ["--block-map"]:
+            cluster.run("shard", "copies", *which, "--wait", "--timeout", "2m")
 
     def remove(name, process):
         process.stop()
@@ -176,6 +178,7 @@ def check_materializers(cluster, disks):
     second, third, (full, _), roomy = add(), add(), add(), add()
     cluster.store_files("/small", 400, 12_000, 1)
     cluster.run("shard", "copies", 2, "--wait")
+    cluster.run("shard", "copies", "--block-map", 2, "--wait")
     fill_up(disk_of[full])
     until("the spare is full", lambda: "is full" in status())
     remove(*third)

@@ -27,6 +27,8 @@ pub(crate) fn lag_records(report: &v1::MirrorReport) -> Option<String> {
     match (report.trouble.is_empty(), report.lag_records()) {
         (true, _) => Some(known),
         (false, 0) => None,
+        // It may have stored many records, which it cannot load now.
+        (false, _) if report.lsn == 0 => None,
         (false, _) => Some(format!("at least {known}")),
     }
 }
@@ -98,5 +100,11 @@ mod tests {
         assert_eq!(shown(7, "").as_deref(), Some("0"));
         assert_eq!(shown(7, "no answer"), None);
         assert_eq!(shown(9, "no answer").as_deref(), Some("at least 2"));
+        let unloaded = v1::MirrorReport {
+            source_lsn: 9,
+            trouble: "its disk is full".to_owned(),
+            ..v1::MirrorReport::default()
+        };
+        assert_eq!(lag_records(&unloaded), None);
     }
 }

@@ -124,6 +124,22 @@ fn nobody_is_advised_to_wait_for_replicas_whose_disks_are_full() {
 }
 
 #[test]
+fn a_spare_with_space_can_take_over_from_a_full_primary() {
+    let mut seen = holding([&[1], &[0, 1], &[0]]);
+    for (member, answer) in &mut seen.status.materializers {
+        let answer = answer.as_mut().unwrap();
+        answer.settings.get_or_insert_default().replicas = 2;
+        answer.full = member.node_id < 2;
+        member.replica_of = Vec::from_iter(answer.full.then_some(0));
+        answer.role = ["primary", "replica", "replica"][member.node_id as usize].into();
+    }
+    let full = "the disk of the materializer of node 0";
+    assert!(advice(&seen, full).ends_with("shard_replicas 3"));
+    seen.status.materializers[2].1.as_mut().unwrap().full = true;
+    assert!(!advice(&seen, full).contains("spare"));
+}
+
+#[test]
 fn places_in_an_older_map_are_not_counted_as_missing() {
     let mut seen = holding([&[1], &[0, 1], &[5]]);
     let answer = seen.status.materializers[2].1.as_mut().unwrap();

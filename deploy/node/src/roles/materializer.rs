@@ -21,6 +21,7 @@ use dfs_wire::{CONTROL_SHARD, Code, Refusal, v1};
 use parking_lot::Mutex;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -41,6 +42,8 @@ pub(super) struct Materializers {
     /// The suspicion that the previous incarnation had about its state (FOLD-X4b).
     suspect: Mutex<Option<Suspect>>,
     outage: Mutex<Outage>,
+    /// The disk was full when the role last ended. So it does not seem to have space while it is opened again.
+    was_full: AtomicBool,
     failed: watch::Sender<Option<Refusal>>,
 }
 
@@ -69,6 +72,7 @@ impl Materializers {
             mirror: Mutex::default(),
             suspect: Mutex::default(),
             outage: Mutex::default(),
+            was_full: AtomicBool::new(false),
             failed: watch::Sender::new(None),
         })
     }
@@ -132,6 +136,8 @@ impl Materializers {
                         self.outage.lock().failed(opening.env.now());
                     }
                     *self.suspect.lock() = role.suspect();
+                    self.was_full
+                        .store(role.progress().store_full, Ordering::Relaxed);
                     opening.shared.write().materializer = None;
                     *self.running.lock() = None;
                     role.stop().await;
@@ -140,6 +146,8 @@ impl Materializers {
                 }
                 Err(refusal) => {
                     self.outage.lock().failed(opening.env.now());
+                    self.was_full
+                        .fetch_or(refusal.code() == Code::NoSpace, Ordering::Relaxed);
                     refusal
                 }
             };
@@ -226,6 +234,7 @@ impl Materializers {
         let is_away = is_suspect || self.outage.lock().is_long(now);
         Progress {
             stepped_down: if is_away { vec![SERVED] } else { Vec::new() },
+            store_full: self.was_full.load(Ordering::Relaxed),
             ..Progress::default()
         }
     }

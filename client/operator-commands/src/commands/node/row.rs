@@ -305,15 +305,16 @@ fn unit(unit: &v1::UnitRef) -> Row {
 fn materializer(status: &v1::GroupStatus, member: &v1::Member) -> Row {
     let last = status.next_lsn.saturating_sub(1);
     let is_unable = !member.stepped_down.is_empty() && member.ready_for.is_empty();
-    // There it may only have lost the link to the source.
+    // In a mirror, one that still serves a state may only have lost the link to the source.
     let is_mirror = status.members.as_ref().is_some_and(|it| it.is_mirror);
+    let serves = is_mirror && member.applied_lsn > 0;
     Row {
         state: if member.draining {
             State::Draining
         } else {
             State::Active
         },
-        is_failing: is_unable && !member.gone && !is_mirror,
+        is_failing: is_unable && !member.gone && !serves,
         applied: Some(member.applied_lsn),
         lag: Some(last.saturating_sub(member.applied_lsn)),
         ..process(Named::Materializer(member.node_id), member)

@@ -241,7 +241,8 @@ fn problem(seen: &Seen, lack: &Lack, ranges: Ranges, parts: &BTreeSet<u64>) -> P
             let at: Vec<String> = at.collect();
             let start = || {
                 format!(
-                    "start one of these units with its directory: {}. Until then, files can still be read",
+                    "start one of these units with its directory: {}. Until then, files can still be read. If all these \
+                     directories are lost, save the tree with {KEEP_THE_TREE}, and then see dfsctl node remove --help",
                     at.join(", ")
                 )
             };

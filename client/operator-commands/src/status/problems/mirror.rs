@@ -14,7 +14,7 @@ fn full_disks(seen: &Seen) -> impl Iterator<Item = Problem> {
         members.filter(|it| !it.runs(RoleName::Unit) && disks::is_full_at(seen, &it.address));
     full.map(|member| {
         let what = format!(
-            "the disk of the materializer of node {} is full: once its store fails, it can neither serve reads nor be promoted",
+            "the disk of the materializer of node {} is full: a store that fails there can neither serve reads nor be promoted",
             member.node_id
         );
         Problem::of(what).act(disks::FREE_OWN_SPACE)
@@ -51,7 +51,9 @@ pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
         let what = format!("the mirror {name} has not loaded a whole state of its source yet");
         let act = match report.trouble.is_empty() {
             true => String::new(),
-            false => format!("find out why it fails, and what it has stored: {see}"),
+            false => {
+                format!("it loads its state again after each failure, so remove the cause: {see}")
+            }
         };
         found.push(Problem::of(what).act(act).stops(true));
     }

@@ -2,7 +2,7 @@
 //! tree. Pure.
 use super::{Problem, disks, outdated};
 use crate::status::slices::Slices;
-use crate::status::{Seen, materializer_drains};
+use crate::status::{Seen, materializer_drains, spares};
 use dfs_cli::figures;
 use dfs_wire::jobs::Kind;
 use dfs_wire::limits::EXTENT_BYTES_MAX;
@@ -278,6 +278,8 @@ pub(super) fn full_stores(seen: &Seen) -> Vec<Problem> {
         it.disk != 0 && reported_disks.contains(&it.disk) && (is_stopped || !it.is_primary())
     };
     let full = full_materializers(seen).filter(|(_, answer)| !answer.is_some_and(is_told));
+    let has_space = |id: &u64| full_materializers(seen).all(|(it, _)| it.node_id != *id);
+    let has_spare = spares::all(seen).iter().any(has_space);
     let problem = |(member, answer): Full<'_>| {
         let (id, is_primary) = (member.node_id, answer.is_some_and(|it| it.is_primary()));
         let refuses = match answer {
@@ -294,7 +296,11 @@ pub(super) fn full_stores(seen: &Seen) -> Vec<Problem> {
                     figures::bytes(it.headroom())
                 )
             });
-        let act = format!("free some space on it, or make it larger{needed}");
+        let mut act = format!("free some space on it, or make it larger{needed}");
+        if is_primary && has_spare {
+            let count = seen.staying_materializers();
+            act += &format!("; or let a spare take over: dfsctl config set shard_replicas {count}");
+        }
         Problem::of(what).act(act).stops(is_primary)
     };
     full.map(problem).collect()
