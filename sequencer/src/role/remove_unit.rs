@@ -219,7 +219,8 @@ pub(crate) fn way_out(seen: &Seen, unit: u64, losses: &Losses) -> String {
     if !losses.elsewhere.is_empty() {
         let others: Vec<String> = losses.elsewhere.iter().map(at).collect();
         return format!(
-            "Start a unit that has a copy, too, and try again: {}",
+            "Start a unit that has a copy, too, and try again: {}. If the directories of all of them are lost, \
+             `dfsctl node remove --help` says how to give up the data",
             others.join(", ")
         );
     }

@@ -196,7 +196,10 @@ fn lines(salvage: &Salvage, made: Option<&Made>) -> Vec<String> {
     for refusal in &salvage.unread {
         lines.push(format!("warning: extents are left out: {refusal}"));
     }
-    lines.extend(made.into_iter().flat_map(stored_lines));
+    match made {
+        Some(made) => lines.extend(stored_lines(made)),
+        None => lines.push("a dry run does not look for lost bytes of files".to_owned()),
+    }
     lines.extend(loss_lines(&salvage.loss, &time));
     lines
 }
