@@ -23,23 +23,20 @@ pub(crate) struct Node {
     pub(crate) rack: String,
     /// For how long it has been away, or unable to write.
     pub(crate) away_us: Option<u64>,
-    /// Its disk is full, so it loads nothing.
-    pub(crate) is_full: bool,
+    /// It loads nothing. It keeps its slices, because otherwise it would have space again, and get them back.
+    pub(crate) has_full_disk: bool,
 }
 
 pub(crate) fn total_bytes(map: &v1::SliceMap) -> u64 {
     map.slices.iter().map(|it| it.bytes).sum()
 }
 
-/// The bytes that each node is to store, for those that can get further slices.
+/// The bytes that each running node is to store.
 type Shares = BTreeMap<u64, u64>;
 
-/// A full node keeps its slices. Otherwise it would have space again, and get them back.
-fn empty_shares(nodes: &[Node], copies: usize) -> Shares {
+fn empty_shares(nodes: &[Node]) -> Shares {
     let running = nodes.iter().filter(|it| it.away_us.is_none());
-    let needs_full = running.clone().filter(|it| !it.is_full).count() < copies;
-    let able = running.filter(|it| needs_full || !it.is_full);
-    able.map(|it| (it.id, 0)).collect()
+    running.map(|it| (it.id, 0)).collect()
 }
 
 fn add_share(shares: &mut Shares, node_ids: &[u64], bytes: u64) {
@@ -72,7 +69,7 @@ impl Gap {
 
 /// Gives each slice its number of nodes, spreads them over the racks, and evens their shares out if they differ much.
 pub(crate) fn assign(map: &mut v1::SliceMap, nodes: &[Node]) {
-    let mut shares = empty_shares(nodes, map.copies as usize);
+    let mut shares = empty_shares(nodes);
     for slice in &mut map.slices {
         let limit_us = match slice.node_ids.iter().any(|id| shares.contains_key(id)) {
             true => AWAY_US,
@@ -105,12 +102,15 @@ pub(crate) fn assign(map: &mut v1::SliceMap, nodes: &[Node]) {
 }
 
 fn set_copies(slice: &mut v1::Slice, copies: usize, shares: &mut Shares, racks: &Racks<'_>) {
-    let share_of = |id: &u64| shares.get(id).copied().unwrap_or(u64::MAX);
+    let rank = |id: &u64| match shares.get(id) {
+        Some(share) => (!racks.has_space(*id), *share),
+        None => (true, u64::MAX),
+    };
     // The newest node comes first among equal ones, because the oldest is usually the primary.
     let mut others: Vec<u64> = shares.keys().rev().copied().collect();
     others.retain(|id| !slice.node_ids.contains(id));
-    others.sort_by_key(share_of);
-    slice.node_ids.sort_by_key(share_of);
+    others.sort_by_key(rank);
+    slice.node_ids.sort_by_key(rank);
     let running = slice.node_ids.partition_point(|id| shares.contains_key(id));
     racks.put_distinct_first(&mut slice.node_ids[..running]);
     for id in slice.node_ids.split_off(copies.min(slice.node_ids.len())) {
@@ -128,7 +128,7 @@ fn spread(slice: &mut v1::Slice, shares: &mut Shares, racks: &Racks<'_>) {
     }
 }
 
-/// Moves a slice from a full node to an empty one, unless that one would become the fuller.
+/// Moves a slice from a node with a large share to one with a small share, unless that would become the larger one.
 fn move_one(
     slices: &mut [v1::Slice],
     shares: &mut Shares,

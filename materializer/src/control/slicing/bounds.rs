@@ -38,9 +38,10 @@ struct Part {
 }
 
 impl Part {
-    /// Adds the following slice. The larger one of the two keeps its nodes.
-    fn join(&mut self, next: &Part) {
-        if next.slice.bytes > self.slice.bytes {
+    /// Adds the following slice. The larger one of the two keeps its nodes, unless only the other's have space.
+    fn join(&mut self, next: &Part, racks: &Racks<'_>) {
+        let rank = |it: &v1::Slice| (it.node_ids.iter().all(|id| racks.has_space(*id)), it.bytes);
+        if rank(&next.slice) > rank(&self.slice) {
             self.slice.node_ids.clone_from(&next.slice.node_ids);
         }
         self.slice.bytes += next.slice.bytes;
@@ -104,7 +105,8 @@ pub(crate) fn resize(map: &mut v1::SliceMap, measurements: &[Measurement], nodes
     let before = map.slices.iter().zip(measurements);
     let mut parts = Vec::from_iter(before.flat_map(|(slice, found)| split(slice, found, aim)));
     place_tails(&mut parts, map.copies as usize, nodes, aim);
-    merge(&mut parts, aim, 2 * slices_wanted(nodes.len()) as usize);
+    let parts_max = 2 * slices_wanted(nodes.len()) as usize;
+    merge(&mut parts, aim, parts_max, &Racks::of(nodes));
     map.slices = parts.into_iter().map(|it| it.slice).collect();
 }
 
@@ -175,7 +177,10 @@ fn place_tails(parts: &mut [Part], copies: usize, nodes: &[Node], aim: u64) {
     {
         return; // the restart of a machine moves nothing
     }
-    let (mut shares, racks) = (empty_shares(nodes, copies), Racks::of(nodes));
+    let (mut shares, racks) = (empty_shares(nodes), Racks::of(nodes));
+    if shares.keys().filter(|id| racks.has_space(**id)).count() < copies.min(shares.len()) {
+        return; // a new node could not load them
+    }
     for Part { slice, growth } in &*parts {
         let bytes = match growth {
             Growth::Unlikely => slice.bytes,
@@ -189,9 +194,11 @@ fn place_tails(parts: &mut [Part], copies: usize, nodes: &[Node], aim: u64) {
             bytes: bytes_max(aim),
             ..tail.slice.clone()
         };
-        let least = shares.values().min().copied().unwrap_or(0);
-        full.node_ids
-            .retain(|id| shares.get(id).is_some_and(|share| *share <= least + aim));
+        let with_space = shares.iter().filter(|(id, _)| racks.has_space(**id));
+        let least = with_space.map(|(_, share)| *share).min().unwrap_or(0);
+        full.node_ids.retain(|id| {
+            racks.has_space(*id) && shares.get(id).is_some_and(|share| *share <= least + aim)
+        });
         add_share(&mut shares, &full.node_ids, full.bytes);
         set_copies(&mut full, copies, &mut shares, &racks);
         spread(&mut full, &mut shares, &racks);
@@ -201,12 +208,12 @@ fn place_tails(parts: &mut [Part], copies: usize, nodes: &[Node], aim: u64) {
 }
 
 /// Merges small neighbours that have the same nodes. Other merges move entries, so they only keep the number of slices down.
-fn merge(parts: &mut Vec<Part>, aim: u64, parts_max: usize) {
+fn merge(parts: &mut Vec<Part>, aim: u64, parts_max: usize, racks: &Racks<'_>) {
     parts.dedup_by(|next, last| {
         let joins =
             next.slice.node_ids == last.slice.node_ids && last.slice.bytes + next.slice.bytes < aim;
         if joins {
-            last.join(next);
+            last.join(next, racks);
         }
         joins
     });
@@ -222,6 +229,6 @@ fn merge(parts: &mut Vec<Part>, aim: u64, parts_max: usize) {
             .min_by_key(|(_, it)| weight(it))
     {
         let next = parts.remove(at + 1);
-        parts[at].join(&next);
+        parts[at].join(&next, racks);
     }
 }

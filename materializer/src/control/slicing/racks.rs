@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) struct Racks<'a> {
     of_node: BTreeMap<u64, &'a str>,
+    /// No move goes to these nodes.
+    full_disks: BTreeSet<u64>,
 }
 
 /// Returns whether a node is full enough to give slices to any rack. The limit is above that of `spreading`, so no slice
@@ -16,9 +18,15 @@ pub(super) fn is_overfull(share: u64, shares: &Shares) -> bool {
 
 impl<'a> Racks<'a> {
     pub(super) fn of(nodes: &'a [Node]) -> Racks<'a> {
+        let full = nodes.iter().filter(|it| it.has_full_disk);
         Racks {
             of_node: nodes.iter().map(|it| (it.id, &it.rack[..])).collect(),
+            full_disks: full.map(|it| it.id).collect(),
         }
+    }
+
+    pub(super) fn has_space(&self, node: u64) -> bool {
+        !self.full_disks.contains(&node)
     }
 
     /// Counts the copies of a slice in the rack of a node.
@@ -36,7 +44,7 @@ impl<'a> Racks<'a> {
             .rfind(|id| self.copies_near(slice, **id) > 1)?;
         let elsewhere = shares
             .iter()
-            .filter(|(id, _)| self.copies_near(slice, **id) == 0);
+            .filter(|(id, _)| self.has_space(**id) && self.copies_near(slice, **id) == 0);
         let (to, share) = elsewhere.min_by_key(|(_, share)| **share)?;
         (share + slice.bytes <= average(shares) * 3 / 2).then_some((*from, *to))
     }
@@ -63,7 +71,9 @@ impl<'a> Racks<'a> {
         let (mut fullest, mut emptiest) = (BTreeMap::new(), BTreeMap::new());
         for id in rising {
             fullest.insert(self.of_node[&id], id);
-            emptiest.entry(self.of_node[&id]).or_insert(id);
+            if self.has_space(id) {
+                emptiest.entry(self.of_node[&id]).or_insert(id);
+            }
         }
         let all = fullest
             .values()

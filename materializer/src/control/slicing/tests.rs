@@ -20,7 +20,7 @@ fn in_racks(racks: &str) -> Vec<Node> {
         id,
         rack: rack.into(),
         away_us: None,
-        is_full: false,
+        has_full_disk: false,
     };
     (1..).zip(racks.chars()).map(node).collect()
 }
@@ -213,13 +213,13 @@ fn a_node_that_is_away_loses_its_slices_sooner_if_it_has_the_only_copy() {
 }
 
 #[test]
-fn a_full_node_keeps_its_slices_and_gets_others_only_if_too_few_have_space() {
+fn a_full_disk_keeps_its_slices_and_gets_others_only_if_no_other_node_can() {
     let mut nodes = running(4);
     let before = arranged(2, &nodes);
     let mut map = before.clone();
-    nodes[3].is_full = true;
+    nodes[3].has_full_disk = true;
     assign(&mut map, &nodes);
-    assert_eq!(share(&map, 4), share(&before, 4));
+    assert_eq!(map, before);
 
     nodes.remove(0);
     assign(&mut map, &nodes);
@@ -229,6 +229,35 @@ fn a_full_node_keeps_its_slices_and_gets_others_only_if_too_few_have_space() {
     nodes.remove(0);
     assign(&mut map, &nodes);
     assert_eq!(share(&map, 4), super::total_bytes(&map));
+}
+
+#[test]
+fn a_full_disk_without_slices_gets_none_during_a_restart_or_before_a_node_with_space() {
+    let mut nodes = in_racks("aabb");
+    let before = arranged(2, &nodes[..2]);
+    let mut map = before.clone();
+    (nodes[2].has_full_disk, nodes[3].has_full_disk) = (true, true);
+    for away_us in [None, Some(ALL_AWAY_US)] {
+        nodes[0].away_us = away_us;
+        assign(&mut map, &nodes);
+        assert_eq!(map, before);
+    }
+    map.slices[0].node_ids.clear();
+    assign(&mut map, &nodes);
+    assert!(map.slices[0].node_ids.contains(&2), "{map:?}");
+}
+
+#[test]
+fn a_tail_leaves_a_full_disk() {
+    let files: BTreeSet<_> = (0..1140).map(|name| key(7, name)).collect();
+    for full in 1..=3 {
+        let mut nodes = running(3);
+        let mut map = arranged(2, &nodes);
+        nodes[full as usize - 1].has_full_disk = true;
+        let measurements = measured(&map, &files, &[key(7, 1139)].into());
+        resize(&mut map, &measurements, &nodes);
+        assert!(!holders(&map, &key(8, 0)).contains(&full), "{map:?}");
+    }
 }
 
 #[test]

@@ -151,7 +151,7 @@ impl Arranger {
                     id,
                     rack: member.rack.clone(),
                     away_us: away.map(|it| it.as_micros() as u64),
-                    is_full: member.store_full,
+                    has_full_disk: member.store_full,
                 });
             }
         }
