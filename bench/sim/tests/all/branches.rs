@@ -550,7 +550,7 @@ fn a_rename_brings_no_file_back_that_the_main_tree_has_removed() {
         processes.until_newest_format().await;
         let at_fork = "mkdir d/e, put d/e/f x, put f yy, put other zzz";
         // The last two are the conflicts, and the files in the main tree after the merge.
-        let cases: [(&str, &str, &[&str], &str); 12] = [
+        let cases: [(&str, &str, &[&str], &str); 14] = [
             ("mv f g", "rm f", &["/g"], "d/e/f other"),
             ("mv f g", "mv f h", &["/g"], "d/e/f h other"),
             ("mv f g", "mv f g", &[], "d/e/f g other"),
@@ -559,6 +559,13 @@ fn a_rename_brings_no_file_back_that_the_main_tree_has_removed() {
             ("mv d/e/f g", "rm d", &["/g"], "f other"),
             ("mv d/e/f g, rm d", "rm d", &["/g"], "f other"),
             ("mv d/e/f g", "mv d c", &[], "f g other"),
+            ("mv d/e/f g, rm d", "mv d c", &["/d"], "c/e/f f g other"),
+            (
+                "mv d/e/f g, rm d",
+                "mv d c, rm c/e/f",
+                &["/d", "/g"],
+                "f other",
+            ),
             ("ln f g", "rm f", &[], "d/e/f g other"),
             ("mv f g, mv d f", "rm f", &["/g"], "f/e/f other"),
             ("mv f g, mkdir f", "rm f", &[], "d/e/f g other"),

@@ -24,7 +24,7 @@ pub(super) struct Renames {
 }
 
 impl Renames {
-    /// Lists the directories that both trees have removed, as they were at the fork.
+    /// Lists the directories of [`Steps::gone`], as they were at the fork.
     pub(super) async fn of(fs: &Fs, fork_lsn: u64, steps: &Steps) -> Result<Renames, Refusal> {
         let named = steps.all.iter().filter_map(|it| it.names);
         let mut renames = Renames {

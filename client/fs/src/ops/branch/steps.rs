@@ -106,7 +106,7 @@ pub(super) struct Steps {
     pub(super) moved: BTreeSet<u64>,
     /// The directories that the merge removes, each with its parent at the fork.
     pub(super) parents: BTreeMap<u64, u64>,
-    /// The directories that both trees have removed, with their paths. Their entries have no steps.
+    /// The removed directories that the main tree has moved or removed, with their paths. Their entries have no steps.
     pub(super) gone: Vec<(u64, Bytes)>,
 }
 
@@ -277,12 +277,14 @@ impl Builder<'_> {
             return Ok(Found::InPlace);
         }
         let at = Address::below(MAIN_TREE, old.inode, "")?;
-        let Some(present) = self.fs.find(&at, When::Head).await? else {
-            self.steps.gone.push((old.inode, old.path.clone()));
-            return Ok(Found::Gone);
+        let found = match self.fs.find(&at, When::Head).await? {
+            None => Found::Gone,
+            Some(it) if (it.parent, &it.name) == (slot.parent, &slot.name) => Found::InPlace,
+            Some(_) => Found::Elsewhere,
         };
-        if (present.parent, &present.name) != (slot.parent, &slot.name) {
-            return Ok(Found::Elsewhere);
+        if found != Found::InPlace {
+            self.steps.gone.push((old.inode, old.path.clone()));
+            return Ok(found);
         }
         self.steps.parents.insert(old.inode, slot.parent);
         let mut entries = self.fs.list_all(&at, self.fork);
