@@ -11,7 +11,7 @@ pub(crate) struct Operations(Mutex<BTreeMap<Option<String>, Operation>>);
 pub(crate) struct Recorded {
     pub(crate) id: v1::OperationId,
     pub(crate) profile: Option<String>,
-    pub(crate) has_changes: bool,
+    pub(crate) may_have_changes: bool,
 }
 
 impl Operations {
@@ -34,7 +34,7 @@ impl Operations {
         let recorded = recorded.map(|(profile, operation)| Recorded {
             id: operation.id(),
             profile: profile.clone(),
-            has_changes: operation.has_changes(),
+            may_have_changes: operation.may_have_changes(),
         });
         recorded.collect()
     }

@@ -143,7 +143,7 @@ impl Undoing {
             return None;
         }
         let current = current().filter(|_| options.profile().is_none());
-        let changing = recorded.iter().filter(|it| it.has_changes);
+        let changing = recorded.iter().filter(|it| it.may_have_changes);
         let commands = changing.map(|Recorded { id, profile, .. }| {
             let profile = profile
                 .as_deref()

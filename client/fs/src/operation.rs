@@ -1,9 +1,9 @@
 //! Gives all records of one command the same id, so that they can be found and undone together (FOLD-U1).
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use dfs_wire::v1;
+use dfs_wire::{Refusal, v1};
 
 use crate::entry::Committed;
 use crate::fs::Fs;
@@ -16,7 +16,8 @@ pub struct Operation(Arc<Noted>);
 struct Noted {
     id: v1::OperationId,
     has_records: AtomicBool,
-    has_changes: AtomicBool,
+    /// The requests that have changed an entry, or whose outcome is not known.
+    changes: AtomicU64,
 }
 
 impl Operation {
@@ -29,18 +30,28 @@ impl Operation {
         self.0.has_records.load(Ordering::Relaxed)
     }
 
-    /// Returns whether one of these records has something to undo. Those of pins and of skipped steps have not.
-    pub fn has_changes(&self) -> bool {
-        self.0.has_changes.load(Ordering::Relaxed)
+    /// Returns whether there may be something to undo. Records of pins and of skipped steps do not count.
+    pub fn may_have_changes(&self) -> bool {
+        self.0.changes.load(Ordering::Relaxed) > 0
     }
 
-    pub(crate) fn note(&self, committed: &Committed, is_of_pin: bool) {
+    /// Counts a request until its answer comes, because it may take effect without one.
+    pub(crate) fn note_sent(&self) {
+        self.0.changes.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn note_answer(&self, answer: &Result<Committed, Refusal>, is_of_pin: bool) {
         use v1::UndoOutcome::{Undone, Unspecified};
-        if committed.has_operation {
-            self.0.has_records.store(true, Ordering::Relaxed);
-            if !is_of_pin && matches!(committed.undo_outcome, Unspecified | Undone) {
-                self.0.has_changes.store(true, Ordering::Relaxed);
+        let may_have_changed = match answer {
+            Ok(committed) => {
+                let has_records = &self.0.has_records;
+                has_records.fetch_or(committed.has_operation, Ordering::Relaxed);
+                matches!(committed.undo_outcome, Unspecified | Undone)
             }
+            Err(refusal) => !refusal.is_final(),
+        };
+        if is_of_pin || !may_have_changed {
+            self.0.changes.fetch_sub(1, Ordering::Relaxed);
         }
     }
 }
@@ -65,5 +76,30 @@ impl Fs {
             operation: operation.cloned(),
             ..self.clone()
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use dfs_wire::Code;
+
+    #[test]
+    fn a_request_counts_unless_it_has_certainly_changed_no_entry() {
+        let counts = |answer: Result<Committed, Refusal>, is_of_pin| {
+            let operation = Operation(Arc::default());
+            operation.note_sent();
+            assert!(operation.may_have_changes());
+            operation.note_answer(&answer, is_of_pin);
+            operation.may_have_changes()
+        };
+        let (done, refused) = (Committed::default(), |code| Err(Refusal::new(code, "", "")));
+        let skipped = Committed {
+            undo_outcome: v1::UndoOutcome::Changed,
+            ..done
+        };
+        assert!(counts(Ok(done), false) && counts(refused(Code::TimedOut), false));
+        assert!(!counts(Ok(done), true) && !counts(Ok(skipped), false));
+        assert!(!counts(refused(Code::Denied), false));
     }
 }

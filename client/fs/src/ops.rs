@@ -161,13 +161,13 @@ impl Fs {
             Box::pin(stepping.turn.take()).await;
         }
         if !self.dry_run {
+            self.operation.iter().for_each(Operation::note_sent);
             let answered = self.mutate_stored(what, mutate).await;
             self.note_upload(answered.is_ok());
-            let committed = answered.map_err(older_build::advise_upgrade)?;
             if let Some(operation) = &self.operation {
-                operation.note(&committed, is_of_pin);
+                operation.note_answer(&answered, is_of_pin);
             }
-            return Ok(committed);
+            return answered.map_err(older_build::advise_upgrade);
         }
         let planned = self.ask("a plan", Op::Plan(Box::new(mutate)), |body| match body {
             Body::Done(done) => Some(done),
