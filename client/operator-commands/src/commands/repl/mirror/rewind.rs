@@ -14,7 +14,7 @@ use dfs_cli::{Exit, ask, figures, quote};
 use dfs_fs::Fs;
 use dfs_wire::Refusal;
 use dfs_wire::v1::NamedPinKind;
-use export::Export;
+use export::{Export, Exported};
 use std::collections::BTreeSet;
 use std::fs::DirBuilder;
 use std::io;
@@ -75,7 +75,8 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         lsns: first_lsn..lsn + 1,
         gives_up_lost: args.give_up_lost,
     };
-    let files = Box::pin(export.write(seen.trim_lsn)).await.inspect_err(|_| {
+    let exported = Box::pin(export.write(seen.trim_lsn)).await;
+    let files = exported.and_then(|it| confirm_locks(call, &it, dir).map(|()| it.files)).inspect_err(|_| {
         call.messages.note("nothing was given up, and the cluster is in safe mode\n  do: run this again with a new directory, or: dfsctl safemode leave");
     })?;
     // Only while safe mode has lasted, no file has changed since the export.
@@ -99,6 +100,19 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
          do: discard such LSNs and ids that you have noted for --if-lsn, --at or undo"
     ));
     Ok(())
+}
+
+fn confirm_locks(call: &Call, exported: &Exported, dir: &Path) -> Outcome {
+    if exported.locked == 0 {
+        return Ok(());
+    }
+    call.messages.warning(&format!(
+        "warning: the promoted cluster may lack the version or the object lock of {} in the export\n  \
+         do: put them there, and set their retentions and legal holds again; {} has these",
+        figures::count(exported.locked, "locked object", "locked objects"),
+        dir.join("entries.jsonl").display()
+    ));
+    ask::confirm_at_terminal("give up these locks?", call.options.yes)
 }
 
 /// Refuses an existing directory, also in a dry run. An interrupted export looks like a complete one, so the advice warns.

@@ -4,7 +4,7 @@ use crate::commands::log;
 use dfs_cli::call::Call;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::owner::Names;
-use dfs_cli::{Exit, acl, ask, events, figures, json, quote};
+use dfs_cli::{Exit, acl, events, figures, json, quote};
 use dfs_fs::{Address, Branch, Entry, Fs, Kind, MAIN_TREE, Part, When};
 use dfs_wire::v1::{self, NamedPinKind, RetentionMode};
 use dfs_wire::{Code, Refusal};
@@ -31,6 +31,12 @@ pub(super) struct Export<'a> {
     pub(super) dir: &'a Path,
     pub(super) lsns: Range<u64>,
     pub(super) gives_up_lost: bool,
+}
+
+/// The numbers of files in an export, and of its objects with a lock in force.
+pub(super) struct Exported {
+    pub(super) files: u64,
+    pub(super) locked: u64,
 }
 
 /// The entries that an export has met.
@@ -87,8 +93,8 @@ impl Written {
 }
 
 impl Export<'_> {
-    /// Returns the number of files, once everything is durable. Asks the user if some of them are locked.
-    pub(super) async fn write(&self, trim_lsn: u64) -> Outcome<u64> {
+    /// Returns once everything is durable.
+    pub(super) async fn write(&self, trim_lsn: u64) -> Outcome<Exported> {
         let mut records = Written::create(self.dir.join("records.jsonl"))?;
         let kept = self.lsns.start.max(trim_lsn)..self.lsns.end;
         let is_whole = kept == self.lsns;
@@ -144,21 +150,10 @@ impl Export<'_> {
         }
         let synced = File::open(self.dir).and_then(|dir| Ok(rustix::fs::syncfs(dir)?));
         synced.map_err(|error| Failure::local("sync", self.dir, &error))?;
-        self.confirm_locks(met.locked)?;
-        Ok(met.written)
-    }
-
-    fn confirm_locks(&self, locked: u64) -> Outcome {
-        if locked == 0 {
-            return Ok(());
-        }
-        self.call.messages.warning(&format!(
-            "warning: the promoted cluster may lack the version or the object lock of {} in the export\n  \
-             do: put them there, and set their retentions and legal holds again; {} has these",
-            figures::count(locked, "locked object", "locked objects"),
-            self.dir.join("entries.jsonl").display()
-        ));
-        ask::confirm_at_terminal("give up these locks?", self.call.options.yes)
+        Ok(Exported {
+            files: met.written,
+            locked: met.locked,
+        })
     }
 
     fn is_locked(&self, object: &v1::ObjectInfo) -> bool {
