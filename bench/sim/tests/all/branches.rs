@@ -550,7 +550,7 @@ fn a_rename_brings_no_file_back_that_the_main_tree_has_removed() {
         processes.until_newest_format().await;
         let at_fork = "mkdir d/e, put d/e/f x, put f yy, put other zzz";
         // The last two are the conflicts, and the files in the main tree after the merge.
-        let cases: [(&str, &str, &[&str], &str); 14] = [
+        let cases: [(&str, &str, &[&str], &str); 15] = [
             ("mv f g", "rm f", &["/g"], "d/e/f other"),
             ("mv f g", "mv f h", &["/g"], "d/e/f h other"),
             ("mv f g", "mv f g", &[], "d/e/f g other"),
@@ -568,6 +568,12 @@ fn a_rename_brings_no_file_back_that_the_main_tree_has_removed() {
             ),
             ("ln f g", "rm f", &[], "d/e/f g other"),
             ("mv f g, mv d f", "rm f", &["/g"], "f/e/f other"),
+            (
+                "mv f g, mkdir f",
+                "put g x",
+                &["/f", "/g"],
+                "d/e/f f g other",
+            ),
             ("mv f g, mkdir f", "rm f", &[], "d/e/f g other"),
             ("mv d/e/f t, rm d, mv t d", "rm d", &[], "d f other"),
         ];
@@ -597,6 +603,8 @@ fn a_merge_that_is_interrupted_after_each_round_renames_all_files() {
             "mv d/f t, rm d, mv t d",
             "mv d/f t, mv e/g u, rm d, rm e, mv t e, mv u d",
             "mv d/f t, mkdir d/f, mv t d/f/old",
+            "mv d/f t, mkdir d/f, mv e d/f/e, mv t d/f/e/old",
+            "mv d/f t, mv e/g u, mkdir d/f, mkdir e/g, mv t e/g/f, mv u d/f/g",
             "mv d/f t, mv e/g d/f, mv t e/g",
             "mv d/f t, rm d, mv e d, mv t d/f",
         ] {

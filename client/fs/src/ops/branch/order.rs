@@ -24,7 +24,7 @@ enum Until {
     DoneIfPossible,
     /// It replaces a directory with the file that loses a name, which may lie in it. In a circle, this wait is dropped first.
     ReplacedDirectory,
-    /// It replaces another file with the one that loses a name. This wait is dropped next.
+    /// It gives a name to the file that loses one, and may wait for that name. This wait is dropped next.
     Renamed,
 }
 
@@ -102,10 +102,11 @@ impl<'a> Index<'a> {
             // Otherwise its other names would seem to lead to a file that the main tree has changed.
             first.extend(self.removers.get(&step.old_inode).into_iter().flatten());
         }
-        // A renamed file gets its new name first. A directory that takes the old name does not wait, because the new one may be in it.
+        // A renamed file gets its new name first, unless that lies in a directory which takes the old one.
         let namers = self.namers.get(&step.old_inode).into_iter().flatten();
         for (namer, naming) in namers.copied() {
-            let replaces = step.action == MergeAction::Replace && step.makes.is_none();
+            let is_inside = directories_above(&naming.path).any(|path| *path == step.path);
+            let replaces = step.action == MergeAction::Replace && !is_inside;
             // A change by the inode is skipped with a new name, like the removal of the old one.
             let follows = step.action == MergeAction::Remove || step.is_by_inode;
             if naming.replaces_directory && (follows || replaces) {
@@ -113,7 +114,9 @@ impl<'a> Index<'a> {
                     step: namer,
                     until: Until::ReplacedDirectory,
                 });
-            } else if follows || (replaces && naming.action == MergeAction::Add) {
+            } else if follows
+                || (replaces && step.makes.is_none() && naming.action == MergeAction::Add)
+            {
                 first.push(namer);
             } else if replaces {
                 waits.push(Wait {
