@@ -1,5 +1,6 @@
 //! Says why a stream has stopped, and what a person can do.
 
+use dfs_wire::objects::names::hidden_key;
 use dfs_wire::objects::version_text;
 use dfs_wire::v1::{StateCause, StreamPlace};
 use dfs_wire::{Code, Refusal, v1};
@@ -55,15 +56,36 @@ impl Stream {
         if failed.version_number == 0 || !(is_lost || is_over) {
             return refusal;
         }
-        let advice = format!(
-            "{}. The stream is sending version {} to {}. A new put keeps that version, so remove it in the {} with aws \
-             s3api delete-object --version-id; if it is locked, that is refused until the lock ends",
-            refusal.get().advice,
-            version_text(failed.version_number),
-            self.path_to(side, &failed.place).await,
-            side.other().word()
-        );
+        let deletion = Box::pin(self.deletion_of(failed)).await;
+        let advice = match is_lost {
+            true => format!("A new put does not help; {deletion}"),
+            false => format!(
+                "Raise the quota in the {} with dfsctl quota set, or {deletion}. {}",
+                side.word(),
+                keep_others(side)
+            ),
+        };
         refusal.advice(advice)
+    }
+
+    /// Says how to delete the version that a write sends. Other changes of its key would keep it.
+    async fn deletion_of(&self, failed: &Attempted) -> String {
+        let (side, place) = (failed.side, &failed.place);
+        let directory = self.path_of(side, place.parent).await;
+        let at = directory.and_then(|it| it.join(&place.name).ok());
+        let object = match at.and_then(|it| hidden_key(it.path())) {
+            Some(key) => format!("the key {key:?}"),
+            None => format!(
+                "the object that arrives as {}",
+                self.path_to(side, place).await
+            ),
+        };
+        format!(
+            "delete one version of {object} in the {}, with aws s3api delete-object --version-id {}. If it is locked, \
+             wait until the lock ends",
+            side.other().word(),
+            version_text(failed.version_number)
+        )
     }
 }
 

@@ -211,7 +211,7 @@ impl Stream {
         shown_in(self.path_of(side, place.parent).await, &place.name)
     }
 
-    async fn path_of(&self, side: Side, mut inode: u64) -> Option<Address> {
+    pub(super) async fn path_of(&self, side: Side, mut inode: u64) -> Option<Address> {
         let (end, mut names, mut seen) = (self.end(side), Vec::new(), BTreeSet::new());
         while inode != end.top_inode {
             let copies = self.copies(side, inode).await.ok()?;

@@ -204,6 +204,13 @@ pub fn key_at(names: &[Bytes]) -> Option<(String, Ending)> {
     is_found.then_some((key, ending))
 }
 
+/// Returns the key of an entry in the hidden directory of any bucket. Other keys are paths below their buckets.
+pub fn hidden_key(path: &[u8]) -> Option<String> {
+    let names = Vec::from_iter(shards::names(path).map(Bytes::copy_from_slice));
+    let hidden = names.iter().rposition(|name| name == HIDDEN)?;
+    Some(key_at(&names[hidden..])?.0)
+}
+
 /// Returns the rest of a key after the directory `top`, if `path` has this key in [`Area::Keys`] of a bucket above `top`.
 pub fn hidden_key_below(top: &[u8], path: &[u8]) -> Option<String> {
     let pairs = shards::names(top).zip(shards::names(path));

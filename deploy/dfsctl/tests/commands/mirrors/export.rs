@@ -113,6 +113,7 @@ fn a_rewind_warns_of_locked_objects_and_exports_their_locks() {
         [&object["retention"], &entry["xattrs"]],
         [&retention, &json!([])]
     );
+    assert_eq!(object["hidden_key"], "k");
     assert_eq!(
         [&object["metadata"]["from"], &object["tags"]["year"]],
         ["camera", "2020"]

@@ -379,7 +379,8 @@ fn a_put_above_a_quota_leaves_the_locked_version_current_and_sends_its_bytes_onc
             let refusal = Box::pin(stream.advance(10)).await.unwrap_err();
             assert_eq!(refusal.state_cause(), v1::StateCause::QuotaExceeded);
             let advice = &refusal.get().advice;
-            assert!(advice.contains(&refused_id), "{advice}");
+            let names_key = advice.contains("the key \"k\" in") || advice.contains("/k in the");
+            assert!(names_key && advice.contains(&refused_id), "{advice}");
             assert_eq!(target.versions().await, before);
             stored.insert(target.stored_extents().await);
             source.s3_all(then).await;

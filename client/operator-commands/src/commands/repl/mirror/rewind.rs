@@ -108,11 +108,15 @@ fn confirm_locks(call: &Call, exported: &Exported, dir: &Path) -> Outcome {
     }
     call.messages.warning(&format!(
         "warning: the promoted cluster may lack the version or the object lock of {} in the export\n  \
-         do: put them there, and set their retentions and legal holds again; {} has these",
+         do: {} has their versions and locks; deploy/docs/mirror.md says how to put them there",
         figures::count(exported.locked, "locked object", "locked objects"),
         dir.join("entries.jsonl").display()
     ));
-    ask::confirm_at_terminal("give up these locks?", call.options.yes)
+    let answer = ask::confirm_at_terminal("give up these locks?", call.options.yes);
+    answer.map_err(|failure| Failure {
+        advice: "The export is complete, and the cluster was not rewound".to_owned(),
+        ..failure
+    })
 }
 
 /// Refuses an existing directory, also in a dry run. An interrupted export looks like a complete one, so the advice warns.

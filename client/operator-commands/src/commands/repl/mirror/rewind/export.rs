@@ -223,7 +223,7 @@ impl Export<'_> {
             let is_locked = tree == MAIN_TREE && object.iter().any(|it| self.is_locked(it));
             met.locked += u64::from(is_locked);
             let mut fields = entry_json(&whole, &path, branch);
-            fields["object"] = object.as_ref().map(objects::to_json).into();
+            fields["object"] = object.map(|it| objects::to_json(&it, &path)).into();
             met.list.line(&fields)?;
             if entry.kind == Kind::File && entry.special.is_none() {
                 Box::pin(self.file(at, top.join(OsStr::from_bytes(&path)), met)).await?;
