@@ -60,7 +60,7 @@ impl Stream {
         let advice = match is_lost {
             true => format!("A new put does not help; {deletion}"),
             false => format!(
-                "Raise the quota in the {} with dfsctl quota set, or {deletion}. {}",
+                "Raise the quota in the {} with dfsctl quota set, or save the bytes elsewhere and {deletion}. {}",
                 side.word(),
                 keep_others(side)
             ),
