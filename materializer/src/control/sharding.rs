@@ -92,7 +92,7 @@ pub(crate) fn for_status(
     Ok(map.shards.iter().map(of).collect())
 }
 
-/// Refuses to move a shard to a node that is away or draining. The shard would lose a primary that works.
+/// Refuses to move a shard to a node that is away, draining or full. The shard would lose a primary that works.
 pub(crate) fn check_move(request: &v1::Mutate, members: &v1::Members) -> Result<(), Refusal> {
     let Some(Op::ChangeShards(v1::ChangeShards {
         change: Some(Change::MoveTo(to)),
@@ -104,6 +104,7 @@ pub(crate) fn check_move(request: &v1::Mutate, members: &v1::Members) -> Result<
     let (state, step) = match members.get(node_id).filter(|it| it.is_materializer()) {
         Some(it) if it.gone => ("away", "Start it"),
         Some(it) if it.draining => ("draining", "End its drain with --undo"),
+        Some(it) if it.store_full => ("out of disk space", "Free some space on its disk"),
         _ => return Ok(()),
     };
     let (what, why) = (
@@ -191,7 +192,7 @@ fn layout_of(map: &v1::ShardMap) -> v1::ShardMap {
 
 #[cfg(test)]
 mod tests {
-    use super::{Change, IDLE_US, Sharding, v1};
+    use super::{Change, IDLE_US, Op, Sharding, check_move, v1};
 
     /// Shard 0, and one automatic shard on each of these nodes.
     fn map(nodes: &[u64]) -> v1::ShardMap {
@@ -224,6 +225,26 @@ mod tests {
         let moved = Change::MoveTo(v1::MoveShard { shard, node_id });
         assert_eq!(sharding.look(&map(&[2, 3]), &[2, 4], 0), Some(moved));
         assert_eq!(sharding.look(&map(&[2, 3]), &[2, 4], 0), None);
+    }
+
+    #[test]
+    fn no_shard_is_moved_to_a_full_disk() {
+        let (shard, node_id) = (1, 4);
+        let change = Some(Change::MoveTo(v1::MoveShard { shard, node_id }));
+        let request = v1::Mutate {
+            op: Some(Op::ChangeShards(v1::ChangeShards { change })),
+            ..v1::Mutate::default()
+        };
+        let mut members = v1::Members::default();
+        members.members.push(v1::Member {
+            node_id,
+            roles: vec!["materializer".into()],
+            ..v1::Member::default()
+        });
+        check_move(&request, &members).unwrap();
+        members.members[0].store_full = true;
+        let refusal = check_move(&request, &members).unwrap_err();
+        assert_eq!(refusal.get().why, "node 4 is out of disk space");
     }
 
     #[test]
