@@ -450,6 +450,7 @@ fn a_stream_with_a_dropped_pin_is_one_problem_and_can_be_created_again() {
 
     ok(&system, "repl pause demo");
     let said = system.run("repl delete demo -y".split(' ')).stderr;
+    assert!(said.contains("with a budget of 100.0 KiB"), "{said}");
     let (_, again) = said.trim().rsplit_once(": dfsctl ").expect(&said);
     // It works from any profile.
     ok(&system, "profile use other");

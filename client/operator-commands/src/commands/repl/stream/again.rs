@@ -3,6 +3,7 @@ use super::super::peer_files;
 use super::{address_in, peer, peer_address};
 use dfs_cli::address::escape;
 use dfs_cli::call::Call;
+use dfs_cli::figures;
 use dfs_cli::quote::for_shell;
 use dfs_fs::{Fs, Stream, StreamSide};
 use dfs_wire::v1::{self, PinPolicy};
@@ -72,6 +73,7 @@ impl<'a> Again<'a> {
                  you create a new stream"
             ));
         }
+        self.note_budget(call);
         if self.is_stale != Some(true) {
             call.messages.note(&format!(
                 "note: {REPLACES}. If {target} has newer files, reverse these steps. Use the new path of a directory that \
@@ -98,11 +100,24 @@ impl<'a> Again<'a> {
         ));
     }
 
+    /// The command has the old budget, because only a person knows whether the disks have space for a larger one.
+    fn note_budget(&self, call: &Call) {
+        let Some(loss) = self.pin.loss.filter(|it| it.budget_bytes > 0) else {
+            return;
+        };
+        call.messages.note(&format!(
+            "note: the stream has ended because it kept {} with a budget of {}. If the disks have space, give the new one a \
+             larger --budget",
+            figures::bytes(loss.used_bytes),
+            figures::bytes(loss.budget_bytes)
+        ));
+    }
+
     /// Returns the steps that end with the command `create`, and lose no file in either direction. Each follows a line break.
     fn steps(&self, from: &str, to: &str, create: &str) -> String {
         format!(
             "\n  do: compare both directories: dfsctl diff {from} {to}\n  \
-             do: keep the files that a new stream would replace: dfsctl snapshot create {to} before-stream-{}\n  \
+             do: keep the files that a new stream would replace, so that you can copy newer ones back later: dfsctl snapshot create {to} before-stream-{}\n  \
              do: create a stream that leads from {from} to {to}: {create}",
             self.pin.created_lsn
         )
