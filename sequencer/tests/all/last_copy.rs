@@ -103,8 +103,9 @@ fn units_that_alone_have_a_range_of_the_log_stay() {
                 text.contains("LSNs 1 to 4") && text.contains("lsn:1-4"),
                 "{text}"
             );
-            let others = "Start a unit that has a copy, too";
-            assert!(refused.get().advice.contains(others), "{refused:?}");
+            for way in ["Start a unit that has a copy, too", "node remove --help"] {
+                assert!(refused.get().advice.contains(way), "{refused:?}");
+            }
             refused_as(lose(&role, unit, "lsn:1-3").await, Code::State);
         }
         // The refused removals must not leave any unit marked as leaving.

@@ -9,6 +9,8 @@ use dfs_wire::{Code, v1};
 
 #[path = "status_advice.rs"]
 mod advice;
+#[path = "status_disks.rs"]
+mod disks;
 #[path = "status_drains.rs"]
 mod drains;
 #[path = "status_holdings.rs"]

@@ -47,6 +47,8 @@ fn salvage(system: &System, more: &[&str]) -> String {
 
 /// Checks the dry run of the next test, and returns the last LSN that it would keep.
 fn planned_lsn(system: &System, expected: std::ops::Range<u64>) -> u64 {
+    let said = salvage(system, &["--to", "dev", "--dry-run"]);
+    assert!(said.contains("does not look for lost bytes"), "{said}");
     let plan = salvage(system, &["--to", "dev", "--dry-run", "-o", "json"]);
     let plan: Value = serde_json::from_str(&plan).expect("JSON");
     let last = plan["last_lsn"].as_u64().expect("an LSN");

@@ -53,6 +53,22 @@ impl State {
     }
 }
 
+/// The reasons why a materializer is no working replica. JSON has both.
+#[derive(Clone, Copy, Default)]
+struct Idleness {
+    /// The replica set has no room for it.
+    is_spare: bool,
+    /// Its process runs, and its role does not.
+    is_failing: bool,
+}
+
+impl Idleness {
+    fn word(self) -> Option<&'static str> {
+        let failing = self.is_failing.then_some("failing");
+        failing.or(self.is_spare.then_some("spare"))
+    }
+}
+
 pub(super) struct Row {
     pub(super) name: Named,
     pub(super) node_id: u64,
@@ -60,10 +76,7 @@ pub(super) struct Row {
     /// The data directory of its process; empty if an older build does not report it.
     directory: String,
     pub(super) state: State,
-    /// It is a materializer for which the replica set has no room.
-    is_spare: bool,
-    /// It is a materializer whose process runs, and whose role does not.
-    is_failing: bool,
+    idleness: Idleness,
     /// `None`: not known. Only a leader knows which members are live.
     pub(super) live: Option<bool>,
     rack: String,
@@ -134,12 +147,7 @@ impl Row {
         let figure = |figure: Option<u64>| figure.map_or("-".into(), |figure| figure.to_string());
         let mut cells = vec![
             self.name.to_string(),
-            match (self.is_failing, self.is_spare) {
-                (true, _) => "failing",
-                (_, true) => "spare",
-                _ => self.state.word(),
-            }
-            .into(),
+            self.idleness.word().unwrap_or(self.state.word()).into(),
             match self.live {
                 Some(true) => "yes",
                 Some(false) => "no",
@@ -165,8 +173,8 @@ impl Row {
         cells.push(self.directory.clone());
         Item {
             json: json!({
-                "name": self.name.to_string(), "state": self.state.word(), "live": self.live, "spare": self.is_spare,
-                "failing": self.is_failing,
+                "name": self.name.to_string(), "state": self.state.word(), "live": self.live,
+                "spare": self.idleness.is_spare, "failing": self.idleness.is_failing,
                 "node_id": self.node_id, "address": self.address, "rack": self.rack, "directory": self.directory,
                 "applied": self.applied, "matched": self.matched, "lag": self.lag,
                 "last_copy_stripes": self.alone.0, "last_copy_extents": self.last_extents(),
@@ -227,7 +235,7 @@ pub(super) fn with_losses(mut rows: Vec<Row>, losses: &BTreeMap<u64, v1::Loss>) 
 pub(super) fn with_spares(mut rows: Vec<Row>, spares: &[u64]) -> Vec<Row> {
     for row in &mut rows {
         if let Named::Materializer(id) = row.name {
-            row.is_spare = spares.contains(&id);
+            row.idleness.is_spare = spares.contains(&id);
         }
     }
     rows
@@ -240,8 +248,7 @@ fn process(name: Named, member: &v1::Member) -> Row {
         address: member.address.clone(),
         directory: String::new(),
         state: State::Active,
-        is_spare: false,
-        is_failing: false,
+        idleness: Idleness::default(),
         live: Some(!member.gone),
         rack: member.rack.clone(),
         applied: None,
@@ -266,8 +273,7 @@ fn sequencer(status: &v1::GroupStatus, all: &v1::Members, member: &v1::GroupMemb
         address: member.address.clone(),
         directory: String::new(),
         state,
-        is_spare: false,
-        is_failing: false,
+        idleness: Idleness::default(),
         live: Some(member.live),
         rack: process
             .map(|process| process.rack.clone())
@@ -290,8 +296,7 @@ fn unit(unit: &v1::UnitRef) -> Row {
             word: crate::status::unit_state(unit),
             is_removed: unit.returned,
         },
-        is_spare: false,
-        is_failing: false,
+        idleness: Idleness::default(),
         live: Some(unit.live),
         rack: unit.rack.clone(),
         applied: None,
@@ -314,7 +319,10 @@ fn materializer(status: &v1::GroupStatus, member: &v1::Member) -> Row {
         } else {
             State::Active
         },
-        is_failing: is_unable && !member.gone && !serves,
+        idleness: Idleness {
+            is_spare: false,
+            is_failing: is_unable && !member.gone && !serves,
+        },
         applied: Some(member.applied_lsn),
         lag: Some(last.saturating_sub(member.applied_lsn)),
         ..process(Named::Materializer(member.node_id), member)
@@ -324,6 +332,38 @@ fn materializer(status: &v1::GroupStatus, member: &v1::Member) -> Row {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_running_materializer_that_cannot_serve_is_failing() {
+        let word = |is_mirror, gone, applied_lsn, spares: &[u64]| {
+            let member = v1::Member {
+                node_id: 4,
+                roles: vec!["materializer".into()],
+                stepped_down: vec![dfs_wire::CONTROL_SHARD],
+                gone,
+                applied_lsn,
+                ..v1::Member::default()
+            };
+            let status = v1::GroupStatus {
+                members: Some(v1::Members {
+                    members: vec![member],
+                    is_mirror,
+                    ..v1::Members::default()
+                }),
+                ..v1::GroupStatus::default()
+            };
+            let mut item = with_spares(rows(&status), spares)[0].item(false);
+            assert_eq!(item.json["spare"], !spares.is_empty());
+            item.cells.remove(1)
+        };
+        assert_eq!(word(false, false, 5, &[]), "failing");
+        assert_eq!(word(false, false, 5, &[4]), "failing");
+        assert_eq!(word(false, true, 5, &[]), "active");
+        assert_eq!(word(false, true, 5, &[4]), "spare");
+        assert_eq!(word(true, false, 0, &[]), "failing");
+        // It may only have lost the link to the source.
+        assert_eq!(word(true, false, 5, &[]), "active");
+    }
 
     #[test]
     fn every_role_has_a_row_and_a_process_that_waits_too() {
