@@ -1,6 +1,6 @@
 //! Decides where slices begin, and which materializers store them (FOLD-D6).
 mod bounds;
-mod racks;
+mod places;
 
 #[cfg(test)]
 mod tests;
@@ -8,7 +8,7 @@ mod tests;
 pub(crate) use bounds::{Measurement, Piece, aim, is_too_large, ranges_to_measure, resize};
 
 use dfs_wire::v1;
-use racks::Racks;
+use places::Places;
 use std::collections::BTreeMap;
 
 /// A restart of a machine takes less time, and so moves nothing.
@@ -81,29 +81,29 @@ pub(crate) fn assign(map: &mut v1::SliceMap, nodes: &[Node]) {
             .retain(|id| nodes.iter().filter(stays).any(|it| it.id == *id));
         add_share(&mut shares, &slice.node_ids, slice.bytes);
     }
-    let racks = Racks::of(nodes);
+    let places = Places::of(nodes);
     for slice in &mut map.slices {
-        set_copies(slice, map.copies as usize, &mut shares, &racks);
+        set_copies(slice, map.copies as usize, &mut shares, &places);
     }
     for slice in &mut map.slices {
-        spread(slice, &mut shares, &racks);
+        spread(slice, &mut shares, &places);
     }
     let average = average(&shares);
-    if move_one(&mut map.slices, &mut shares, &racks, |it| {
+    if move_one(&mut map.slices, &mut shares, &places, |it| {
         it.is_too_wide(average)
     })
     .is_some()
     {
-        while move_one(&mut map.slices, &mut shares, &racks, |_| true).is_some() {}
+        while move_one(&mut map.slices, &mut shares, &places, |_| true).is_some() {}
     }
     map.slices
         .iter_mut()
         .for_each(|it| it.node_ids.sort_unstable());
 }
 
-fn set_copies(slice: &mut v1::Slice, copies: usize, shares: &mut Shares, racks: &Racks<'_>) {
+fn set_copies(slice: &mut v1::Slice, copies: usize, shares: &mut Shares, places: &Places<'_>) {
     let rank = |id: &u64| match shares.get(id) {
-        Some(share) => (!racks.has_space(*id), *share),
+        Some(share) => (!places.has_space(*id), *share),
         None => (true, u64::MAX),
     };
     // The newest node comes first among equal ones, because the oldest is usually the primary.
@@ -112,7 +112,7 @@ fn set_copies(slice: &mut v1::Slice, copies: usize, shares: &mut Shares, racks: 
     others.sort_by_key(rank);
     slice.node_ids.sort_by_key(rank);
     let running = slice.node_ids.partition_point(|id| shares.contains_key(id));
-    racks.put_distinct_first(&mut slice.node_ids[..running]);
+    places.put_distinct_first(&mut slice.node_ids[..running]);
     for id in slice.node_ids.split_off(copies.min(slice.node_ids.len())) {
         shares.entry(id).and_modify(|share| *share -= slice.bytes);
     }
@@ -122,8 +122,8 @@ fn set_copies(slice: &mut v1::Slice, copies: usize, shares: &mut Shares, racks: 
     }
 }
 
-fn spread(slice: &mut v1::Slice, shares: &mut Shares, racks: &Racks<'_>) {
-    while let Some((from, to)) = racks.spreading(slice, shares) {
+fn spread(slice: &mut v1::Slice, shares: &mut Shares, places: &Places<'_>) {
+    while let Some((from, to)) = places.spreading(slice, shares) {
         hand_over(slice, from, to, shares);
     }
 }
@@ -132,10 +132,10 @@ fn spread(slice: &mut v1::Slice, shares: &mut Shares, racks: &Racks<'_>) {
 fn move_one(
     slices: &mut [v1::Slice],
     shares: &mut Shares,
-    racks: &Racks<'_>,
+    places: &Places<'_>,
     is_worth_it: impl Fn(Gap) -> bool,
 ) -> Option<()> {
-    racks
+    places
         .uneven_pairs(shares)
         .into_iter()
         .find_map(|(from, to)| {
@@ -143,12 +143,12 @@ fn move_one(
             if !is_worth_it(Gap { most, least }) {
                 return None;
             }
-            let is_overfull = racks::is_overfull(most, shares);
+            let is_overfull = places::is_overfull(most, shares);
             let fitting = slices.iter_mut().filter(|it| {
                 (1..=(most - least) / 2).contains(&it.bytes)
                     && it.node_ids.contains(&from)
                     && !it.node_ids.contains(&to)
-                    && (is_overfull || racks.stays_spread(it, from, to))
+                    && (is_overfull || places.stays_spread(it, from, to))
             });
             hand_over(fitting.max_by_key(|it| it.bytes)?, from, to, shares);
             Some(())

@@ -2,7 +2,7 @@
 //!
 //! Inodes rise, and so do many names. So most new files follow the last written key of some slice, in its *tail*. A tail is
 //! almost empty, so it can be given to the emptiest nodes before the files arrive.
-use super::{AWAY_US, Node, Racks, add_share, empty_shares, set_copies, spread};
+use super::{AWAY_US, Node, Places, Shares, add_share, empty_shares, set_copies, spread};
 use crate::slices::Writes;
 use crate::state::{keys, slices};
 use crate::view::{Keys, Keyspace};
@@ -39,8 +39,8 @@ struct Part {
 
 impl Part {
     /// Adds the following slice. The larger one of the two keeps its nodes, unless only the other's have space.
-    fn join(&mut self, next: &Part, racks: &Racks<'_>) {
-        let rank = |it: &v1::Slice| (it.node_ids.iter().all(|id| racks.has_space(*id)), it.bytes);
+    fn join(&mut self, next: &Part, places: &Places<'_>) {
+        let rank = |it: &v1::Slice| (it.node_ids.iter().all(|id| places.has_space(*id)), it.bytes);
         if rank(&next.slice) > rank(&self.slice) {
             self.slice.node_ids.clone_from(&next.slice.node_ids);
         }
@@ -104,9 +104,15 @@ pub(crate) fn resize(map: &mut v1::SliceMap, measurements: &[Measurement], nodes
     let aim = aim(total, nodes.len());
     let before = map.slices.iter().zip(measurements);
     let mut parts = Vec::from_iter(before.flat_map(|(slice, found)| split(slice, found, aim)));
-    place_tails(&mut parts, map.copies as usize, nodes, aim);
+    let places = Places::of(nodes);
+    let is_restarting = |it: &Node| it.away_us.is_some_and(|us| us < AWAY_US);
+    // The restart of a machine moves nothing.
+    if !nodes.iter().any(is_restarting) {
+        let (copies, shares) = (map.copies as usize, empty_shares(nodes));
+        place_tails(&mut parts, copies, shares, &places, aim);
+    }
     let parts_max = 2 * slices_wanted(nodes.len()) as usize;
-    merge(&mut parts, aim, parts_max, &Racks::of(nodes));
+    merge(&mut parts, aim, parts_max, &places);
     map.slices = parts.into_iter().map(|it| it.slice).collect();
 }
 
@@ -170,15 +176,14 @@ fn tail_of(found: &Measurement, aim: u64) -> Option<std::ops::Range<usize>> {
 }
 
 /// Gives each tail to the nodes that will be the emptiest when all growing slices are full. Nodes that are almost as empty keep it.
-fn place_tails(parts: &mut [Part], copies: usize, nodes: &[Node], aim: u64) {
-    if nodes
-        .iter()
-        .any(|it| it.away_us.is_some_and(|us| us < AWAY_US))
-    {
-        return; // the restart of a machine moves nothing
-    }
-    let (mut shares, racks) = (empty_shares(nodes), Racks::of(nodes));
-    if shares.keys().filter(|id| racks.has_space(**id)).count() < copies.min(shares.len()) {
+fn place_tails(
+    parts: &mut [Part],
+    copies: usize,
+    mut shares: Shares,
+    places: &Places<'_>,
+    aim: u64,
+) {
+    if shares.keys().filter(|id| places.has_space(**id)).count() < copies.min(shares.len()) {
         return; // a new node could not load them
     }
     for Part { slice, growth } in &*parts {
@@ -194,26 +199,26 @@ fn place_tails(parts: &mut [Part], copies: usize, nodes: &[Node], aim: u64) {
             bytes: bytes_max(aim),
             ..tail.slice.clone()
         };
-        let with_space = shares.iter().filter(|(id, _)| racks.has_space(**id));
+        let with_space = shares.iter().filter(|(id, _)| places.has_space(**id));
         let least = with_space.map(|(_, share)| *share).min().unwrap_or(0);
         full.node_ids.retain(|id| {
-            racks.has_space(*id) && shares.get(id).is_some_and(|share| *share <= least + aim)
+            places.has_space(*id) && shares.get(id).is_some_and(|share| *share <= least + aim)
         });
         add_share(&mut shares, &full.node_ids, full.bytes);
-        set_copies(&mut full, copies, &mut shares, &racks);
-        spread(&mut full, &mut shares, &racks);
+        set_copies(&mut full, copies, &mut shares, places);
+        spread(&mut full, &mut shares, places);
         full.node_ids.sort_unstable();
         tail.slice.node_ids = full.node_ids;
     }
 }
 
 /// Merges small neighbours that have the same nodes. Other merges move entries, so they only keep the number of slices down.
-fn merge(parts: &mut Vec<Part>, aim: u64, parts_max: usize, racks: &Racks<'_>) {
+fn merge(parts: &mut Vec<Part>, aim: u64, parts_max: usize, places: &Places<'_>) {
     parts.dedup_by(|next, last| {
         let joins =
             next.slice.node_ids == last.slice.node_ids && last.slice.bytes + next.slice.bytes < aim;
         if joins {
-            last.join(next, racks);
+            last.join(next, places);
         }
         joins
     });
@@ -229,6 +234,6 @@ fn merge(parts: &mut Vec<Part>, aim: u64, parts_max: usize, racks: &Racks<'_>) {
             .min_by_key(|(_, it)| weight(it))
     {
         let next = parts.remove(at + 1);
-        parts[at].join(&next, racks);
+        parts[at].join(&next, places);
     }
 }

@@ -1,13 +1,11 @@
-//! Keeps the copies of a slice in different racks, as far as the shares stay similar (FOLD-D6).
+//! Says where a slice may move: to disks with space, and into further racks as far as the shares stay similar (FOLD-D6).
 use super::{Node, Shares, average};
 use dfs_wire::v1;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(super) struct Racks<'a> {
-    of_node: BTreeMap<u64, &'a str>,
-    /// No move goes to these nodes.
-    full_disks: BTreeSet<u64>,
+pub(super) struct Places<'a> {
+    nodes: BTreeMap<u64, &'a Node>,
 }
 
 /// Returns whether a node is full enough to give slices to any rack. The limit is above that of `spreading`, so no slice
@@ -16,23 +14,25 @@ pub(super) fn is_overfull(share: u64, shares: &Shares) -> bool {
     share > average(shares) * 7 / 4
 }
 
-impl<'a> Racks<'a> {
-    pub(super) fn of(nodes: &'a [Node]) -> Racks<'a> {
-        let full = nodes.iter().filter(|it| it.has_full_disk);
-        Racks {
-            of_node: nodes.iter().map(|it| (it.id, &it.rack[..])).collect(),
-            full_disks: full.map(|it| it.id).collect(),
+impl<'a> Places<'a> {
+    pub(super) fn of(nodes: &'a [Node]) -> Places<'a> {
+        Places {
+            nodes: nodes.iter().map(|it| (it.id, it)).collect(),
         }
     }
 
+    fn rack(&self, node: u64) -> &'a str {
+        &self.nodes[&node].rack
+    }
+
     pub(super) fn has_space(&self, node: u64) -> bool {
-        !self.full_disks.contains(&node)
+        self.nodes.get(&node).is_none_or(|it| !it.has_full_disk)
     }
 
     /// Counts the copies of a slice in the rack of a node.
     fn copies_near(&self, slice: &v1::Slice, node: u64) -> usize {
-        let racks = slice.node_ids.iter().map(|id| self.of_node[id]);
-        racks.filter(|rack| *rack == self.of_node[&node]).count()
+        let racks = slice.node_ids.iter().map(|id| self.rack(*id));
+        racks.filter(|rack| *rack == self.rack(node)).count()
     }
 
     /// Returns a move that brings a slice into a further rack. The last node gives it up, because that one is the fullest, or
@@ -53,13 +53,13 @@ impl<'a> Racks<'a> {
     pub(super) fn put_distinct_first(&self, nodes: &mut [u64]) {
         let mut seen = BTreeSet::new();
         let (first, further): (Vec<u64>, _) =
-            nodes.iter().partition(|id| seen.insert(self.of_node[id]));
+            nodes.iter().partition(|id| seen.insert(self.rack(**id)));
         nodes.copy_from_slice(&[first, further].concat());
     }
 
     /// Returns whether a slice is in as many racks after a move as before.
     pub(super) fn stays_spread(&self, slice: &v1::Slice, from: u64, to: u64) -> bool {
-        self.of_node[&from] == self.of_node[&to]
+        self.rack(from) == self.rack(to)
             || self.copies_near(slice, from) > 1
             || self.copies_near(slice, to) == 0
     }
@@ -70,9 +70,9 @@ impl<'a> Racks<'a> {
         rising.sort_by_key(|id| shares[id]);
         let (mut fullest, mut emptiest) = (BTreeMap::new(), BTreeMap::new());
         for id in rising {
-            fullest.insert(self.of_node[&id], id);
+            fullest.insert(self.rack(id), id);
             if self.has_space(id) {
-                emptiest.entry(self.of_node[&id]).or_insert(id);
+                emptiest.entry(self.rack(id)).or_insert(id);
             }
         }
         let all = fullest
