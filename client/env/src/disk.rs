@@ -54,6 +54,11 @@ impl Space {
         self.available.saturating_sub(self.headroom())
     }
 
+    /// Returns whether only the headroom is left.
+    pub fn is_full(&self) -> bool {
+        self.beyond_headroom() == 0
+    }
+
     /// The space that snapshots of materializers may use if only the headroom is left. Half of the headroom stays
     /// free for the log itself.
     pub fn for_snapshots(&self) -> u64 {

@@ -3,7 +3,8 @@
 use std::ops::Deref;
 
 use bytes::Bytes;
-use dfs_wire::{Code, Refusal, v1};
+use dfs_wire::{Code, Refusal, objects, v1};
+use prost::Message;
 
 /// An answer, and the LSN at which it is true.
 #[derive(Clone, Debug, PartialEq)]
@@ -154,6 +155,12 @@ impl Entry {
     /// Returns whether `crc32c` is known. It is 0 for a file that was cut inside an extent.
     pub fn has_checksum(&self) -> bool {
         self.crc32c != 0 || self.size == 0
+    }
+
+    /// Returns what S3 knows about the entry. It must have been read with its extended attributes.
+    pub fn object(&self) -> Option<v1::ObjectInfo> {
+        let xattr = self.xattrs.iter().find(|it| it.name == objects::INFO)?;
+        v1::ObjectInfo::decode(&xattr.value[..]).ok()
     }
 
     pub fn is_directory(&self) -> bool {

@@ -107,6 +107,11 @@ impl v1::ObjectLock {
             false => RetentionMode::None,
         }
     }
+
+    /// Returns whether it has a legal hold, or a retention that has not passed.
+    pub fn is_in_force(&self, now_us: u64) -> bool {
+        self.has_legal_hold || self.mode_at(now_us) != RetentionMode::None
+    }
 }
 
 #[cfg(test)]

@@ -285,7 +285,7 @@ impl Rounds {
         (self.room_seen, self.bytes_since_room) = (now, 0);
         let space = self.ledger.config.log.space().await;
         let space = space.map_err(|e| format!("the free space of the disk cannot be read: {e}"))?;
-        let full = self.is_turned_away() || space.beyond_headroom() == 0;
+        let full = self.is_turned_away() || space.is_full();
         self.keep_free(if full { 0 } else { space.headroom() });
         Ok(Some(full))
     }

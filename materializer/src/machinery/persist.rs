@@ -99,7 +99,7 @@ impl RoleHub {
 
     /// FOLD-P0: notes the free space of the disk.
     pub(crate) fn note_space(&self, space: Space) {
-        let is_full = space.beyond_headroom() == 0;
+        let is_full = space.is_full();
         self.store_full.store(is_full, Ordering::Relaxed);
         self.store_disk.store(space.disk, Ordering::Relaxed);
         self.handover.note_space(space, self.env.now());

@@ -350,16 +350,18 @@ fn of(error: &fjall::Error) -> ViewError {
         .find(|it| it.is::<std::io::Error>())
         .unwrap_or(first)
         .to_string();
-    match DiskFailure::behind(error) {
-        _ if matches!(error, fjall::Error::Poisoned) => {
+    match error {
+        fjall::Error::Poisoned => {
             ViewError::Failed("its disk has refused an earlier write, or is full".into())
         }
-        _ if matches!(error, fjall::Error::Locked) => ViewError::Failed(text),
-        Some(DiskFailure::Full) => ViewError::Full(text),
-        Some(DiskFailure::Refused(lack)) => ViewError::Refused { why: text, lack },
-        Some(DiskFailure::Unavailable) => ViewError::Failed(text),
-        Some(DiskFailure::Unreadable) => ViewError::Unreadable(text),
-        Some(DiskFailure::Damaged) | None => ViewError::Format(text),
+        fjall::Error::Locked => ViewError::Failed(text),
+        _ => match DiskFailure::behind(error) {
+            Some(DiskFailure::Full) => ViewError::Full(text),
+            Some(DiskFailure::Refused(lack)) => ViewError::Refused { why: text, lack },
+            Some(DiskFailure::Unavailable) => ViewError::Failed(text),
+            Some(DiskFailure::Unreadable) => ViewError::Unreadable(text),
+            Some(DiskFailure::Damaged) | None => ViewError::Format(text),
+        },
     }
 }
 

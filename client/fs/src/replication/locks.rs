@@ -1,7 +1,7 @@
 //! Finds the entries that an object lock keeps in their places, so that a conflict moves the other one (FS-F24).
 
 use dfs_wire::objects::version_text;
-use dfs_wire::v1::{RetentionMode, StateCause};
+use dfs_wire::v1::StateCause;
 use dfs_wire::{Code, Refusal};
 
 use super::explain::with_side;
@@ -24,9 +24,7 @@ impl Decision<'_> {
     pub(super) fn has_lock_in_force(&self, node: &Node) -> bool {
         let now_us = self.end(node.side).fs.env().wall_us();
         let lock = node.entry.as_ref().and_then(lock_of).unwrap_or_default();
-        lock.has_legal_hold
-            || lock.mode_at(now_us) != RetentionMode::None
-            || self.attempt.locked.contains(&(node.side, node.inode()))
+        lock.is_in_force(now_us) || self.attempt.locked.contains(&(node.side, node.inode()))
     }
 
     async fn locked(&self, node: &Node) -> Result<Locked, Refusal> {

@@ -1,10 +1,8 @@
 //! Sends what S3 knows about an entry: its ETag, version, metadata and tags, and whether a directory is implied (FS-F20).
 
 use bytes::Bytes;
-use dfs_wire::objects::INFO;
 use dfs_wire::v1::{ObjectInfo, StreamPlace};
 use dfs_wire::{Refusal, v1};
-use prost::Message;
 
 use super::backlog::Change;
 use super::names::Decision;
@@ -19,18 +17,13 @@ use crate::ops::objects::ObjectAddress;
 pub(super) fn object_of(entry: &Entry) -> Option<ObjectInfo> {
     Some(ObjectInfo {
         lock: None,
-        ..stored_object(entry)?
+        ..entry.object()?
     })
 }
 
 /// Returns the lock of an entry, even one whose retention has passed.
 pub(super) fn lock_of(entry: &Entry) -> Option<v1::ObjectLock> {
-    stored_object(entry)?.lock
-}
-
-fn stored_object(entry: &Entry) -> Option<ObjectInfo> {
-    let xattr = entry.xattrs.iter().find(|it| it.name == INFO)?;
-    ObjectInfo::decode(&xattr.value[..]).ok()
+    entry.object()?.lock
 }
 
 fn objects_of(one: &Node, other: &Node) -> Option<(ObjectInfo, ObjectInfo)> {

@@ -56,7 +56,7 @@ impl Files {
     pub(super) async fn append(&mut self, kind: AuditKind, lines: &[String]) -> io::Result<()> {
         let disk = self.disk().await?;
         // The log needs the rest of the disk to free space again (LOG-U8).
-        if disk.space().await?.beyond_headroom() == 0 {
+        if disk.space().await?.is_full() {
             return Err(io::ErrorKind::StorageFull.into());
         }
         let before = numbers(&*disk, kind).await?;

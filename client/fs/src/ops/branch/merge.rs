@@ -375,7 +375,6 @@ impl BranchMerge {
             name: step.to.name.clone(),
         };
         let made = self.made.get(&step.to.parent).copied();
-        let lacks_source = self.renames.lacks_source(step).await?;
         let to = match made {
             _ if step.is_elsewhere => return Ok(Tried::without_record(MergeOutcome::Gone)),
             None => step.to.clone(),
@@ -383,7 +382,7 @@ impl BranchMerge {
             Some(Made::Not) => return Ok(Tried::without_record(MergeOutcome::NoDirectory)),
             // Any free place shows whether the directory can leave.
             Some(Made::Foreseen) if is_move => self.interim_place(step),
-            Some(Made::Foreseen) if lacks_source => {
+            Some(Made::Foreseen) if self.renames.lacks_source(step).await? => {
                 return Ok(Tried::without_record(MergeOutcome::OldNameGone));
             }
             Some(Made::Foreseen) => return Ok(Tried::without_record(MergeOutcome::Merged)),
@@ -394,7 +393,7 @@ impl BranchMerge {
             let already = Box::pin(self.already_at(step, &to)).await?;
             return Ok(already.unwrap_or(Tried::without_record(MergeOutcome::NoDirectory)));
         }
-        if lacks_source {
+        if self.renames.lacks_source(step).await? {
             let done = Box::pin(self.plan(self.op_of(step, &to))).await?;
             return Ok(Tried::without_record(
                 match self.foresee(step, &to, &done) {

@@ -19,13 +19,12 @@ pub(crate) fn is_full(total: u64, available: u64) -> bool {
         available,
         disk: 0,
     };
-    space.beyond_headroom() == 0
+    space.is_full()
 }
 
 /// Returns whether the data directory of a process is on a full disk.
 pub(super) fn is_full_at(seen: &Seen, address: &str) -> bool {
-    let space = seen.space_at(address);
-    space.is_some_and(|it| it.beyond_headroom() == 0)
+    seen.space_at(address).is_some_and(|it| it.is_full())
 }
 
 /// Returns the refusal of a process that answers for a role that does not run.
@@ -83,7 +82,9 @@ pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
             figures::bytes(space.available),
             figures::bytes(space.total)
         );
-        (space.beyond_headroom() == 0).then(|| Problem::of(what).act(FREE_OWN_SPACE))
+        space
+            .is_full()
+            .then(|| Problem::of(what).act(FREE_OWN_SPACE))
     };
     sequencers
         .filter_map(|(address, _)| problem(address))

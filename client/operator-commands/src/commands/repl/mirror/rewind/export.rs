@@ -6,7 +6,7 @@ use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::owner::Names;
 use dfs_cli::{Exit, acl, events, figures, json, quote};
 use dfs_fs::{Address, Branch, Entry, Fs, Kind, MAIN_TREE, Part, When};
-use dfs_wire::v1::{self, NamedPinKind, RetentionMode};
+use dfs_wire::v1::NamedPinKind;
 use dfs_wire::{Code, Refusal};
 use futures::{StreamExt, TryStreamExt};
 use serde_json::Value;
@@ -156,11 +156,6 @@ impl Export<'_> {
         })
     }
 
-    fn is_locked(&self, object: &v1::ObjectInfo) -> bool {
-        let lock = object.lock.unwrap_or_default();
-        lock.has_legal_hold || lock.mode_at(self.call.env.wall_us()) != RetentionMode::None
-    }
-
     /// Writes the events of the main tree. Returns false if the oldest ones are no longer kept.
     async fn changes(&self, first_lsn: u64) -> Outcome<bool> {
         let mut changes = Written::create(self.dir.join("changes.jsonl"))?;
@@ -220,8 +215,8 @@ impl Export<'_> {
             let (path, whole) = (reached.path(), self.fs.stat_with_object(at, when));
             let mut whole = Box::pin(whole).await?.value;
             let object = objects::take(&mut whole);
-            let is_locked = tree == MAIN_TREE && object.iter().any(|it| self.is_locked(it));
-            met.locked += u64::from(is_locked);
+            let lock = object.as_ref().and_then(|it| it.lock).unwrap_or_default();
+            met.locked += u64::from(tree == MAIN_TREE && lock.is_in_force(self.call.env.wall_us()));
             let mut fields = entry_json(&whole, &path, branch);
             fields["object"] = object.map(|it| objects::to_json(&it, &path)).into();
             met.list.line(&fields)?;

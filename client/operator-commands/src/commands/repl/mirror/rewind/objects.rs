@@ -9,10 +9,9 @@ use serde_json::{Value, json};
 
 /// Removes the attribute with the object from an entry. Returns `None` if S3 has not written the entry.
 pub(super) fn take(entry: &mut Entry) -> Option<v1::ObjectInfo> {
-    let place = entry.xattrs.iter().position(|it| it.name == INFO)?;
-    let stored = entry.xattrs.remove(place).value;
-    let object = v1::ObjectInfo::decode(stored).ok()?;
-    (object != v1::ObjectInfo::default()).then_some(object)
+    let object = entry.object();
+    entry.xattrs.retain(|it| it.name != INFO);
+    object.filter(|it| *it != v1::ObjectInfo::default())
 }
 
 pub(super) fn to_json(object: &v1::ObjectInfo, path: &[u8]) -> Value {
