@@ -85,6 +85,8 @@
 //!   will move it, it moves to its last place at once. If a conflict in a two-way stream would give it another key or number,
 //!   its rival gives way instead. If both are locked, the stream stops. Two files then keep their names, but an unlocked copy
 //!   of a directory or of a version may already have moved.
+//! - F25 A stream does not build on bytes that the receiving cluster is known to have lost. It sends the whole file in place of
+//!   a range, of a copy of pieces, or of a join with an equal file.
 
 mod acting;
 mod address;

@@ -1,4 +1,4 @@
-//! Replicates a directory to a directory of another cluster, in one direction or in both (FS-F9 to FS-F24).
+//! Replicates a directory to a directory of another cluster, in one direction or in both (FS-F9 to FS-F25).
 //!
 //! The stream reads the feeds of both clusters, and handles the earliest waiting change first. So every change that waits in
 //! the receiving cluster is a later one, which its sender did not know. `deploy/docs/streams.md` has the rule for these.
@@ -15,6 +15,7 @@
 //! - `rights.rs`: keeps a conflict from opening an entry; `own_entries.rs`: does so for those that only one cluster has
 //! - `write.rs`: makes it one record with the cursors (FOLD-V2); `run.rs`: sends several writes together
 //! - `transfer.rs`: brings the bytes of a file to the other cluster; `saving.rs`: continues that after an interruption
+//! - `losses.rs`: finds the files whose bytes the receiving cluster has lost
 //! - `conflicts.rs`: reports conflicts with their paths
 //! - `overlap.rs`: refuses a second stream for the same entries; `ring.rs`: stops a loop of conflicts
 //! - `retry.rs`: the size of a round, and the pauses after refusals
@@ -29,6 +30,7 @@ mod end;
 mod explain;
 mod hidden;
 mod locks;
+mod losses;
 mod names;
 mod nodes;
 mod objects;

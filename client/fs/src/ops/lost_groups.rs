@@ -1,7 +1,8 @@
 //! Finds the groups whose extents are lost. One request answers this for any number of files.
-use crate::Fs;
+use crate::{Address, Fs, When};
 use dfs_wire::Refusal;
 use dfs_wire::v1::{self, UnitState};
+use futures::TryStreamExt;
 use std::collections::BTreeSet;
 
 /// Groups from which contents cannot be read any more. A group whose units are only away is not among them, because
@@ -52,6 +53,32 @@ impl Fs {
     pub async fn lost_groups(&self) -> Result<LostGroups, Refusal> {
         let (members, answer) = self.status_of_primary("lost groups").await?;
         Ok(LostGroups::of(&members.units, &answer))
+    }
+
+    /// Returns whether some bytes of a file are lost. It is read only if one of its groups is partly lost.
+    pub async fn is_lost(
+        &self,
+        at: &Address,
+        when: When,
+        lost: &LostGroups,
+    ) -> Result<bool, Refusal> {
+        if lost.is_empty() {
+            return Ok(false);
+        }
+        let seen = self.stat_with_content(at, when).await?;
+        let extents = seen.content.iter().flat_map(|content| &content.extents);
+        let groups = extents.filter(|it| it.extent.is_some()).map(|it| it.group);
+        let groups: BTreeSet<u64> = groups.collect();
+        if !groups.is_disjoint(&lost.whole) {
+            return Ok(true);
+        }
+        Ok(!groups.is_disjoint(&lost.partly) && self.read_through(at, when).await.is_err())
+    }
+
+    async fn read_through(&self, at: &Address, when: When) -> Result<(), Refusal> {
+        let mut reading = self.read(at, when, None).await?;
+        while reading.bytes.try_next().await?.is_some() {}
+        Ok(())
     }
 }
 

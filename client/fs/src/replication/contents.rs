@@ -28,7 +28,7 @@ const WHOLE_BYTES_MAX: u64 = 256 << 10;
 const SEPARATE_BYTES_MAX: u64 = 64 << 20;
 
 /// Larger files are not compared, because a comparison begins again after each outage.
-const COMPARED_BYTES_MAX: u64 = 1 << 30;
+pub(super) const COMPARED_BYTES_MAX: u64 = 1 << 30;
 
 /// An entry at one LSN, with the extended attributes of users.
 #[derive(Clone)]
@@ -383,16 +383,17 @@ impl Decision<'_> {
         let Some(version) = self.present_version(winner).await? else {
             return Ok(None);
         };
+        let overwrites = !is_copy && version.entry.is_file();
         let parts = Parts {
-            bytes: !is_copy && version.entry.is_file(),
+            bytes: overwrites || Box::pin(self.needs_repair(loser)).await?,
             ..Parts::ALL
         };
-        if parts.bytes {
+        if overwrites {
             self.note_loser(loser, None, self.end(loser.side).seen_lsn(), true);
         }
         // FS-F17: the other cluster has replaced the loser, whose readers and other names must keep its bytes.
         if let [place] = &loser.row.places[..]
-            && parts.bytes
+            && overwrites
             && loser.row.partner != 0
             && self.can_replace_by(&version)
         {
@@ -411,6 +412,18 @@ impl Decision<'_> {
             completes,
             ..with_joined_object(write, loser, object)
         }))
+    }
+
+    /// FS-F25: returns whether a copy has lost its bytes. If sending them was refused, the stream continues without that.
+    async fn needs_repair(&self, copy: &Node) -> Result<bool, Refusal> {
+        let has_extents = copy.entry.as_ref().is_some_and(|it| it.extents > 0);
+        if !has_extents || self.attempt.sends_present {
+            return Ok(false);
+        }
+        Ok(match self.present_version(copy).await? {
+            Some(version) => self.end(copy.side).has_lost(&version).await,
+            None => false,
+        })
     }
 
     /// Returns the write that gives an entry these parts of a version. The caller sets its rows.
@@ -452,9 +465,11 @@ impl Decision<'_> {
         });
         let action = if sends_bytes {
             let ranges = ranges_to_send(written, old.entry.size, version.entry.size);
+            let ranges = ranges.filter(|_| access.is_none());
+            let is_lost = ranges.is_some() && Box::pin(self.end(node.side).has_lost(&old)).await;
             Action::Fill {
                 attr,
-                ranges: ranges.filter(|_| access.is_none()),
+                ranges: ranges.filter(|_| !is_lost),
                 version: Box::new(version),
             }
         } else if sets_attr {

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::backlog::Backlog;
 use super::explain::{advice, diff_command, lost};
+use super::losses::Losses;
 use super::spool::Spool;
 use super::{Side, Stream, StreamOptions};
 use crate::address::{Address, MAIN_TREE};
@@ -40,6 +41,7 @@ pub(super) struct End {
     pub(super) renamed_lsn: u64,
     /// Until then, the cluster is taken for a build that cannot displace a file (FS-F17).
     pub(super) older_until: Option<Instant>,
+    pub(super) losses: Losses,
     /// The feed continues here, at the beginning of a record.
     unread: FeedCursor,
     /// Since the pin was moved, changes were handled, or changes that are not sent were passed.
@@ -113,6 +115,7 @@ impl End {
             known: BTreeMap::new(),
             renamed_lsn: 0,
             older_until: None,
+            losses: Losses::default(),
             unread: cursor,
             has_news: false,
             has_passed: false,

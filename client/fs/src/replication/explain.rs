@@ -5,7 +5,7 @@ use dfs_wire::objects::version_text;
 use dfs_wire::v1::{StateCause, StreamPlace};
 use dfs_wire::{Code, Refusal, v1};
 
-use super::end::End;
+use super::end::{End, place_of};
 use super::write::{Action, Write};
 use super::{Side, Stream, is_of_limit_or_lock};
 
@@ -13,6 +13,8 @@ use super::{Side, Stream, is_of_limit_or_lock};
 pub(super) struct Attempted {
     side: Side,
     place: StreamPlace,
+    /// The file whose bytes it reads in the other cluster.
+    read: Option<StreamPlace>,
     /// It is a rename or a link.
     gives_name: bool,
     /// The version of S3 that it sends, or 0.
@@ -26,6 +28,7 @@ impl Attempted {
         Attempted {
             side: write.side,
             place: write.place.clone(),
+            read: write.version().map(|it| place_of(&it.entry)),
             gives_name: is_naming && !write.is_sent,
             version_number: object.map_or(0, |it| it.version),
         }
@@ -46,11 +49,7 @@ impl Stream {
             return with_side(refusal, side).advice(quota_advice_for_name(side));
         }
         let refusal = match is_lost {
-            true => {
-                let advice =
-                    "Find the file with dfsctl fsck --unreadable, and write it again or remove it";
-                with_side(refusal.advice(advice), side.other())
-            }
+            true => Box::pin(self.explain_lost(refusal, failed)).await,
             false => with_side(refusal, side),
         };
         if failed.version_number == 0 || !(is_lost || is_over) {
@@ -66,6 +65,21 @@ impl Stream {
             ),
         };
         refusal.advice(advice)
+    }
+
+    /// Names the file, because `fsck` also lists those that have arrived, and whose removal would be sent too.
+    async fn explain_lost(&self, refusal: Refusal, failed: &Attempted) -> Refusal {
+        let (sender, receiver) = (failed.side.other(), failed.side.word());
+        let file = match &failed.read {
+            Some(place) => self.path_to(sender, place).await,
+            None => "a file that dfsctl fsck --unreadable lists".to_owned(),
+        };
+        let what = format!("{} of {file}", refusal.get().what);
+        let advice = format!(
+            "Write this file again, or remove it. Both are sent, so first save its version in the {receiver} if you need that. \
+             The {receiver} may also have the only copies of other unreadable files; dfsctl sync gets them back"
+        );
+        with_side(refusal.naming(what).advice(advice), sender)
     }
 
     /// Says how to delete the version that a write sends. Other changes of its key would keep it.

@@ -222,7 +222,7 @@ impl<'a> Decision<'a> {
             let is_kept = change.hidden_key.is_some() && !may_wait && partner.row.places.len() == 1;
             let write = match from {
                 Some(from) if is_kept => Some(Box::pin(self.keep_aside(partner, from)).await?),
-                from => from.and_then(|from| self.removal(partner, from, may_wait)),
+                from => from.and_then(|from| self.removal(own, partner, from, may_wait)),
             };
             return Ok(write.map(|mut write| {
                 write.rows.push(own.row.clone());
@@ -327,13 +327,25 @@ impl<'a> Decision<'a> {
     }
 
     /// A removal loses against every change that it did not know: the sender then gets the entry back.
-    fn removal(&mut self, partner: &Node, from: StreamPlace, may_wait: bool) -> Option<Write> {
+    fn removal(
+        &mut self,
+        own: &Node,
+        partner: &Node,
+        from: StreamPlace,
+        may_wait: bool,
+    ) -> Option<Write> {
         let entry = partner.entry.as_ref()?;
         if partner.row.places.len() == 1 && partner.waiting.latest_us.is_some() {
             self.attempt.is_conflict = true;
             return None;
         }
-        if entry.is_directory() && entry.children > 0 {
+        // The bytes of the partner have lost against a version that was then left out, because it was refused or unreadable.
+        let is_last_version = entry.is_file()
+            && partner.row.places.len() == 1
+            && partner.has_passed_bytes()
+            && own.has_passed_bytes()
+            && self.end(partner.side).sends();
+        if is_last_version || (entry.is_directory() && entry.children > 0) {
             self.attempt.is_conflict = true;
             let is_sent_back = !may_wait && self.end(partner.side).sends();
             let action = Action::Touch { mode: entry.mode };

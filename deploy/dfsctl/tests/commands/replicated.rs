@@ -1,10 +1,10 @@
 //! Tests replication streams between two systems.
 mod ended;
+mod losses;
 mod owners;
 mod peers;
 mod ring;
 
-use crate::backups::damage;
 use crate::consumers::rows;
 use crate::mirrors::{require_security, signed_in_as};
 use crate::system::{System, lsn, until};
@@ -632,36 +632,6 @@ fn entries_that_an_undo_brings_back_in_a_target_still_follow_the_source() {
             );
         }
     }
-}
-
-#[test]
-fn a_stream_passes_an_unreadable_version_once_it_is_replaced_or_removed() {
-    let (system, _other) = two_systems();
-    ok(
-        &system,
-        "repl create stream demo /demo other:/demo --paused",
-    );
-    let names = ["replaced", "removed"];
-    for name in names {
-        put(&system, &format!("/demo/{name}"), &name.repeat(10_000));
-    }
-    put(&system, "/demo/later", "later");
-    ok(&system, "dev down");
-    for name in names {
-        damage(&system.path("dev"), &name.repeat(2));
-    }
-    ok(&system, "dev up");
-    for mend in ["put local /demo/replaced", "rm /demo/removed"] {
-        let said = system.refused(8, "repl run demo --until-idle -q".split(' '));
-        assert!(
-            said.contains("in the source") && said.contains("fsck --unreadable"),
-            "{said}"
-        );
-        ok(&system, mend);
-    }
-    ok(&system, "repl run demo --until-idle");
-    assert_eq!(ok(&system, "ls other:/demo"), "later\nreplaced\n");
-    assert_eq!(ok(&system, "cat other:/demo/replaced"), "later");
 }
 
 #[test]

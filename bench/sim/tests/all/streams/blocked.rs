@@ -97,6 +97,28 @@ fn a_target_that_refuses_a_change_gets_its_pin_past_other_changes() {
 }
 
 #[test]
+fn a_write_is_not_removed_with_a_later_version_that_has_never_arrived() {
+    quiet_with(7, |processes, clients| async move {
+        processes.until_newest_format().await;
+        let sites = sites(&clients, "left-out").await;
+        let (mut stream, [source, target]) = (create(&sites, true).await, &sites);
+        source.run_all("put f 1").await;
+        drain(&mut stream, &sites).await;
+        target.limit(4).await;
+        target.run_all("put f 22").await;
+        source.run_all("put f too-large").await;
+        Box::pin(stream.advance(100)).await.unwrap_err();
+        source.run_all("rm f").await;
+        Box::pin(stream.reopen()).await.unwrap();
+        drain(&mut stream, &sites).await;
+        for site in &sites {
+            let file = site.fs.stat(&site.at("f"), When::Head).await.unwrap();
+            assert_eq!(file.size, 2);
+        }
+    });
+}
+
+#[test]
 fn a_name_that_exceeds_a_quota_can_be_taken_back() {
     for (change, back) in [("mv b sub/b", "mv sub/b b"), ("ln b sub/b", "rm sub/b")] {
         quiet_with(7, |processes, clients| async move {
