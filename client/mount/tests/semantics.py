@@ -1452,6 +1452,21 @@ def wrong_answers(a, user, column):
     return [(user, name, error) for expected, name, error in answers if letters.get(error) != expected]
 
 
+def check_closing(a, own):
+    """Closes directories through `a` whose files were used through `own`. Only open descriptors still work."""
+    calls = {"read": lambda it: it.read_bytes(), "write": opened, "cut": lambda it: os.truncate(it, 0)}
+    for name, call in calls.items():
+        (a / name / "sub").mkdir(parents=True)
+        (a / name / "sub/f").write_bytes(b"bytes")
+        (a / name / "sub/f").chmod(0o666)
+        dfsctl("chown", "-R", "bob", f"/{a.name}/{name}")
+        file = os.open(own / name / "sub/f", os.O_RDWR)
+        (a / name).chmod(0o700)
+        assert error_of(call, own / name / "sub/f") == error_of(call, own / name / "sub/f") == errno.EACCES, name
+        assert os.pread(file, 9, 0) == b"bytes" and os.write(file, b"B")
+        os.close(file)
+
+
 @promise
 def one_user(a, _):
     """A mount of a user who has signed in has the permissions of that user, and shows their files as those of the local user."""
@@ -1468,6 +1483,7 @@ def one_user(a, _):
     assert "alice" in dfsctl("ls", "-l", f"/{a.name}/f")
     assert (a / "f").stat().st_uid == os.geteuid() or (own / "private").stat().st_uid == 2**32 - 2
     dfsctl("mount", "--allow-other", MOUNTS, code=5, DFSCTL_TOKEN=token)
+    check_closing(a, own)
     umount(own)
     wrong = wrong_answers(a, "alice", 0) + wrong_answers(a, "bob", 1)
     assert not wrong, wrong
