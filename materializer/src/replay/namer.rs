@@ -160,7 +160,54 @@ fn other_change(kind: &Kind) -> Option<(&'static str, String)> {
             let known = settings::by_number(changed.setting);
             ("config", known.map_or("a setting", |it| it.name).to_owned())
         }
-        Kind::ShardsSet(_) => ("shards", "the map".to_owned()),
+        Kind::ShardsSet(map) => {
+            let paths = map
+                .shards
+                .iter()
+                .map(|it| String::from_utf8_lossy(&it.first_path));
+            let paths = Vec::from_iter(paths.map(|it| format!("/{it}")));
+            (
+                "shards",
+                format!("the map, with shards from {}", paths.join(", ")),
+            )
+        }
+        Kind::SlicesSet(map) => ("shards", format!("copies of entries: {}", copies(map))),
+        Kind::BucketsSet(map) => (
+            "shards",
+            format!("copies of the block map: {}", copies(map)),
+        ),
         _ => return None,
     })
+}
+
+fn copies(map: &v1::SliceMap) -> String {
+    match map.copies {
+        0 => "all".to_owned(),
+        copies => copies.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Kind, other_change, v1};
+
+    #[test]
+    fn changes_of_shards_and_slices_can_be_repeated_from_their_names() {
+        let mut shards = v1::ShardMap::undivided();
+        shards.shards.push(v1::Shard {
+            first_path: "a/b".into(),
+            ..v1::Shard::default()
+        });
+        let slices = |copies| v1::SliceMap {
+            copies,
+            ..v1::SliceMap::default()
+        };
+        for (kind, subject) in [
+            (Kind::ShardsSet(shards), "the map, with shards from /, /a/b"),
+            (Kind::SlicesSet(slices(2)), "copies of entries: 2"),
+            (Kind::BucketsSet(slices(0)), "copies of the block map: all"),
+        ] {
+            assert_eq!(other_change(&kind), Some(("shards", subject.to_owned())));
+        }
+    }
 }
