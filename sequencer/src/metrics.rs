@@ -128,10 +128,9 @@ impl SequencerRole {
             samples.add("dfs_sequencer_votes_total", &[("answer", answer)], votes);
         }
         group(&status, &mut samples);
-        let leads = status.is_of_leader();
         let board = self.shared_board();
         let now_us = board.now_us();
-        board.with(|seen| order(seen, leads, now_us, &mut samples));
+        board.with(|seen| order(seen, &status, now_us, &mut samples));
         clocks::sample(&board, &mut samples);
         samples.all
     }
@@ -170,7 +169,7 @@ fn group(status: &v1::GroupStatus, samples: &mut Samples) {
     }
 }
 
-fn order(seen: &Seen, leads: bool, now_us: u64, samples: &mut Samples) {
+fn order(seen: &Seen, status: &v1::GroupStatus, now_us: u64, samples: &mut Samples) {
     let order = &seen.order;
     samples.count("dfs_sequencer_cuts_total", order.cut_seq);
     samples.level("dfs_sequencer_cuts_held", order.cuts.len() as u64);
@@ -187,13 +186,14 @@ fn order(seen: &Seen, leads: bool, now_us: u64, samples: &mut Samples) {
     samples.level("dfs_sequencer_runs_waiting", waiting);
     let halted = u64::from(seen.went_back.is_some());
     samples.level("dfs_sequencer_halted", halted);
-    if !leads {
+    if !status.is_of_leader() {
         return;
     }
     stripes(seen, samples);
     copies(seen, now_us, samples);
     let members = seen.members();
-    silent(&Vec::from_iter(members.expected().cloned()), samples);
+    let group = Vec::from_iter(status.group.iter().map(|it| it.address.clone()));
+    silent(&members.expected_with(&group), samples);
     let known = || {
         members
             .units
@@ -213,7 +213,7 @@ fn order(seen: &Seen, leads: bool, now_us: u64, samples: &mut Samples) {
     }
 }
 
-fn silent(members: &[v1::Member], samples: &mut Samples) {
+fn silent(members: &[&v1::Member], samples: &mut Samples) {
     let (mut all, members) = (0, members.iter().filter(|member| !member.removed));
     for member in members {
         all += u64::from(member.gone);
@@ -305,7 +305,7 @@ mod tests {
             member(6, true, true),
         ];
         let mut samples = Samples::of("voter", 1);
-        silent(&members, &mut samples);
+        silent(&members.each_ref(), &mut samples);
         let named = told("dfs_sequencer_member_gone", &samples);
         assert_eq!(named.len(), 2);
         for (sample, (node, gone)) in named.iter().zip([("4", 0.0), ("5", 1.0)]) {

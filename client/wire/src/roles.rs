@@ -177,6 +177,15 @@ impl v1::Members {
             !it.removed && (sequences || !self.is_vacated(it))
         })
     }
+
+    /// Also leaves out the stopped processes of removed sequencers. `group` has the addresses of the present ones. If one of
+    /// these has another spelling here, nobody can tell which process it is.
+    pub fn expected_with(&self, group: &[String]) -> Vec<&v1::Member> {
+        let is_listed = |address: &String| self.members.iter().any(|it| it.address == *address);
+        let is_known = !group.is_empty() && group.iter().all(is_listed);
+        let has_left = |it: &v1::Member| self.is_vacated(it) && !group.contains(&it.address);
+        Vec::from_iter(self.expected().filter(|it| !(is_known && has_left(it))))
+    }
 }
 
 /// The role in the status of the sequencer that leads.
@@ -278,5 +287,14 @@ mod tests {
             ..v1::Members::default()
         };
         assert_eq!(Vec::from_iter(all.expected().map(|it| it.node_id)), [2, 4]);
+        for (group, expected) in [
+            (&["b:1", "c:1"][..], &[2, 4][..]),
+            (&["c:1"], &[4]),
+            (&["b.example:1", "c:1"], &[2, 4]),
+            (&[], &[2, 4]),
+        ] {
+            let found = all.expected_with(&Vec::from_iter(group.iter().map(|it| (*it).to_owned())));
+            assert_eq!(Vec::from_iter(found.iter().map(|it| it.node_id)), expected);
+        }
     }
 }

@@ -179,7 +179,9 @@ async fn set(call: &Call, args: SetArgs) -> Outcome {
     let processes = members.members.iter();
     let processes = processes.filter(|member| !member.removed && !member.roles.is_empty());
     let processes: Vec<&v1::Member> = processes.collect();
-    let expected = Vec::from_iter(members.expected().filter(|it| !it.roles.is_empty()));
+    let sequencers = Vec::from_iter(status.group.iter().map(|it| it.address.clone()));
+    let mut expected = members.expected_with(&sequencers);
+    expected.retain(|it| !it.roles.is_empty());
     let racks = match (&args.file, &args.script) {
         (Some(file), _) => of_topology(call, &expected, &read(call, file).await?)?,
         (_, Some(script)) => of_topology(call, &expected, &ask(call, script, &expected).await?)?,

@@ -61,7 +61,11 @@ impl Members {
     pub(in crate::commands) async fn behind(connector: &NodeConnector) -> Outcome<Members> {
         let status = connector.sequencer().await?.status().await?;
         let all = status.members.clone().unwrap_or_default();
-        let mut listed = Vec::from_iter(all.expected().cloned());
+        let mut listed = Vec::from_iter(
+            all.expected_with(&status.voter_addresses)
+                .into_iter()
+                .cloned(),
+        );
         listed.retain(|member| !member.roles.is_empty());
         listed.sort_by_key(|member| member.node_id);
         let answers = join_all(listed.iter().map(|member| ask(connector, member))).await;
