@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use dfs_wire::Refusal;
 use dfs_wire::jobs::keeps_garbage;
+use dfs_wire::{Code, Refusal};
 use tokio::time::Instant;
 
 use super::config::SEARCH_STEP_MAX;
@@ -19,22 +19,26 @@ use super::rest::Rest;
 use super::slices::reading;
 use crate::failure::is_slice_away;
 use crate::plan::reap::{
-    ENTRIES_PER_RECORD, EXTENTS_PER_RECORD, Reaping, next_end, of_entries, of_extents,
+    ENTRIES_PER_RECORD, EXTENTS_PER_RECORD, Reaping, may_free_extents, next_end, of_entries,
+    of_extents,
 };
 use crate::shard::Work;
-use crate::state::detached::{self, Descent, Directory};
+use crate::state::detached::{self, Below, Descent, Directory};
 use crate::state::keys::{self, letter};
 use crate::state::{self, REAPED};
 use crate::view::{Read, Snapshot, ViewError};
 
 const EVERY: Duration = Duration::from_secs(1);
-/// Extents whose session was still open are checked again after this time.
+/// Extents whose session was still open, and files that were left, are checked again after this time.
 const SESSIONS_AGAIN: Duration = Duration::from_secs(10);
 /// Emptying a large tree can take hours. In the meantime, extents are removed at most this often.
 const EXTENTS_AGAIN: Duration = Duration::from_secs(10);
 /// The number of rows that are read between two pauses. This takes a few milliseconds.
 const ROWS_PER_STEP: usize = 4096;
 const PAUSE: Duration = Duration::from_millis(2);
+/// The bytes of small files that are collected per µs while a unit is full. At full speed, they could use up its reserve
+/// before it has reported that (FOLD-T5).
+const CARRIED_BYTES_PER_US: u64 = 16;
 /// A record that is not folded within this time is tried again in the next round.
 const ASK_MAX: Duration = Duration::from_secs(10);
 /// A round stops after it has skipped this many directories whose slices are away, or has spent this long on them.
@@ -65,6 +69,8 @@ struct Reaper {
     extents_due: Instant,
     /// The time that the searches of this round have taken.
     searched: Duration,
+    /// This round has left small files, because the log has no space to carry them (FOLD-T5).
+    has_left_files: bool,
     /// Present if the last round has skipped too many directories.
     unfinished: Option<Unfinished>,
 }
@@ -92,6 +98,7 @@ pub(crate) async fn run(hub: Arc<RoleHub>) {
         extents: 0,
         extents_due: hub.env.now(),
         searched: Duration::ZERO,
+        has_left_files: false,
         unfinished: None,
     };
     let mut rest = EVERY;
@@ -136,6 +143,7 @@ impl Reaper {
             return Ok(());
         }
         (self.extents, self.extents_due) = (0, now + EXTENTS_AGAIN);
+        self.has_left_files = false;
         let entries = self.directories().await;
         let entries = match entries {
             // A slice that is away must not keep the space of extents from being freed.
@@ -148,7 +156,8 @@ impl Reaper {
             tracing::info!(entries, extents, "removed garbage from the state");
         }
         let again = self.hub.env.now() + SESSIONS_AGAIN;
-        (self.done, self.again) = (basis, awaits_sessions.then_some(again));
+        let is_incomplete = awaits_sessions || self.has_left_files;
+        (self.done, self.again) = (basis, is_incomplete.then_some(again));
         Ok(())
     }
 
@@ -296,8 +305,47 @@ impl Reaper {
                 return Ok(removed);
             }
             removed += entries.len() as u64;
-            for reaping in of_entries(directory.tree, entries) {
-                self.reap(reaping).await?;
+            match self.reap_entries(directory, entries).await {
+                Err(Stop::Later(refusal)) if refusal.code() == Code::NoSpace => {
+                    return self.remove_large_files(directory).await;
+                }
+                reaped => reaped?,
+            }
+        }
+    }
+
+    async fn reap_entries(&self, directory: Directory, entries: Vec<Below>) -> Result<(), Stop> {
+        let contents = entries.iter().filter_map(|it| it.value.content.as_ref());
+        let inline_bytes: usize = contents.map(|it| it.inline.len()).sum();
+        for reaping in of_entries(directory.tree, entries) {
+            self.reap(reaping).await?;
+        }
+        if self.hub.members().units.iter().any(|it| it.live && it.full) {
+            let pause_us = inline_bytes as u64 / CARRIED_BYTES_PER_US;
+            self.hub.env.sleep(Duration::from_micros(pause_us)).await;
+        }
+        Ok(())
+    }
+
+    /// FOLD-T5: removes only the files that free space on the log units, and returns how many.
+    async fn remove_large_files(&mut self, directory: Directory) -> Result<u64, Stop> {
+        let (mut descent, mut removed) = (Descent::new(directory), 0);
+        self.has_left_files = true;
+        loop {
+            self.extents_in_between().await?;
+            let found = self.search(move |read| {
+                let entries = descent.next(read, ENTRIES_PER_RECORD)?;
+                Ok((descent, entries))
+            });
+            let (goes_on, mut entries) = found.await?;
+            descent = goes_on;
+            if entries.is_empty() {
+                return Ok(removed);
+            }
+            entries.retain(may_free_extents);
+            if !entries.is_empty() {
+                removed += entries.len() as u64;
+                self.reap_entries(directory, entries).await?;
             }
         }
     }

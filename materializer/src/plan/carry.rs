@@ -4,6 +4,7 @@ use crate::fold::kinds;
 use crate::slices::walk_ahead;
 use crate::state::rows::{self, Row};
 use crate::state::totals::Weighed;
+use crate::state::values::EntryValue;
 use crate::state::walk::Names;
 use crate::state::{keys, slices};
 use crate::view::{Keyspace, Read};
@@ -16,6 +17,20 @@ use std::collections::BTreeMap;
 
 /// A record for many entries gets no further one at this size. The rest of its space is enough for the largest step.
 pub(crate) const BATCH_BYTES: usize = RECORD_BYTES_MAX / 4;
+
+/// A file with so few bytes costs the log about as much as any other record.
+const CHEAP_BYTES: usize = 256;
+
+/// Returns whether these bytes, which [`add`] has put at the end of a record, repeat the bytes of a small file.
+pub(crate) fn repeats_small_file(added: &[u8]) -> bool {
+    let carried = v1::CarriedEntries::decode(added).unwrap_or_default();
+    let values = carried
+        .entries
+        .into_iter()
+        .map(|it| EntryValue::decode(it.value));
+    let mut contents = values.filter_map(|it| it.ok()?.content);
+    contents.any(|it| it.inline.len() > CHEAP_BYTES)
+}
 
 /// Returns whether records carry entries. That begins with the record after the first map.
 pub(crate) fn is_due(planning: Planning<'_>) -> Result<bool, Unplanned> {

@@ -1,7 +1,7 @@
 //! Tracks which members beat and which are gone. This is only in the leader's memory, and never Raft state (LOG-D5).
 use crate::membership::clocks::Clock;
 use crate::order::Order;
-use dfs_rpc::room::takes_extents;
+use dfs_rpc::room::{has_spent_reserve, takes_extents};
 use dfs_wire::v1;
 use std::collections::BTreeMap;
 
@@ -126,11 +126,12 @@ fn machine_of(beat: &v1::Beat) -> String {
     }
 }
 
-/// Returns everything about the space of units that affects where new files and lanes are placed.
-fn room_of(beat: &v1::Beat) -> Vec<(u64, bool, bool)> {
+/// Returns everything about the space of units that affects where new files and lanes are placed, and what they accept.
+fn room_of(beat: &v1::Beat) -> Vec<(u64, [bool; 3])> {
     let room = |space: &v1::UnitSpace| {
         let takes_extents = takes_extents(space.total_bytes, space.available_bytes);
-        (space.unit_id, space.full, takes_extents)
+        let is_spent = has_spent_reserve(space.total_bytes, space.available_bytes);
+        (space.unit_id, [space.full, takes_extents, is_spent])
     };
     beat.units.iter().map(room).collect()
 }

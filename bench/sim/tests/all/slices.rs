@@ -326,6 +326,30 @@ fn copies_can_be_lowered_on_full_disks() {
 }
 
 #[test]
+fn small_files_do_not_use_up_the_reserve_of_full_disks() {
+    quiet_with(SEED, |processes, [fs, ..]| async move {
+        divided(&processes, &fs, 2).await;
+        put(&fs, FILES, 1 << 20).await.unwrap();
+        processes.fill_disks();
+        processes.sleep(Duration::from_secs(3)).await;
+        let mut puts = 0..100; // a lane may learn of full disks only from its next records
+        while puts.next().is_some() && put(&fs, 0, BYTES).await.is_ok() {}
+        processes.sleep(Duration::from_secs(3)).await;
+        let refusal = fs.remove(&at("d/file-001"), false).await.unwrap_err();
+        assert_eq!(refusal.code(), Code::NoSpace, "{refusal}");
+
+        let removed = fs.remove(&at("d"), true).await.unwrap();
+        fs.forget_history(removed.lsn).await.unwrap();
+        processes.sleep(Duration::from_secs(10)).await;
+        let stored = || shares(&processes).iter().sum::<usize>();
+        assert_eq!(stored(), 2 * FILES, "only the large file is collected");
+        processes.empty_disks();
+        processes.sleep(Duration::from_secs(30)).await;
+        assert_eq!(stored(), 0);
+    });
+}
+
+#[test]
 fn records_for_many_entries_have_space_to_carry_them() {
     quiet_with(SEED, |processes, [fs, ..]| async move {
         divided(&processes, &fs, 1).await;

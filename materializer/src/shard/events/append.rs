@@ -2,12 +2,13 @@
 use super::borrow::Complete;
 use crate::control::Duty;
 use crate::failure::Failure;
-use crate::plan::{PlanId, Planned};
+use crate::plan::{PlanId, Planned, carry};
 use crate::shard::node_role::{Lock, NodeRole};
 use crate::shard::records::{IN_FLIGHT_MAX, InFlight, PendingAnswer};
 use crate::shard::requests::{OpId, Work};
 use crate::shard::{Action, Appended, Appending, Note, Shard};
 use dfs_log::Draft;
+use dfs_rpc::room::has_spent_reserve;
 use dfs_wire::{Code, Refusal};
 
 /// After this many waits for newer requests, all other plans wait with a request. That costs them about one commit.
@@ -25,6 +26,13 @@ impl<A> Shard<A> {
         }
     }
 
+    /// FOLD-T5: returns whether the log needs the rest of its headroom for records that can free space.
+    fn is_reserve_spent(&self) -> bool {
+        let mut units = self.external.members.units.iter();
+        self.external.lane_is_full
+            && units.any(|it| it.live && has_spent_reserve(it.total_bytes, it.available_bytes))
+    }
+
     /// Appends a planned record. If the window is full, the request waits in the queue.
     pub(super) fn append(
         &mut self,
@@ -36,9 +44,13 @@ impl<A> Shard<A> {
         if let Some(no_room) = self.want_of_room(is_privileged) {
             return self.refuse_for_room(id, no_room);
         }
+        let own_bytes = planned.encoded.len();
         let Some(Complete { beside }) = self.add_entries(id, &mut planned) else {
             return;
         };
+        if self.is_reserve_spent() && carry::repeats_small_file(&planned.encoded[own_bytes..]) {
+            return self.refuse_for_room(id, no_space_to_carry());
+        }
         let Some(primary) = self.node_role.primary() else {
             return;
         };
@@ -185,6 +197,12 @@ impl<A> Shard<A> {
         self.say(Note::LaneLost(why));
         self.leave();
     }
+}
+
+fn no_space_to_carry() -> Refusal {
+    let why = "the log units are full, and with slices its removal would write its bytes to the log again";
+    let advice = "Remove large files, enlarge the disks, or add log units";
+    Refusal::new(Code::NoSpace, "cannot change a small file", why).advice(advice)
 }
 
 fn no_space() -> Refusal {

@@ -120,6 +120,11 @@ async fn remove(
     if is_outside || matches!(row.name, Named::Sequencer(_)) {
         group.remember().await?;
     }
+    if matches!(row.name, Named::Sequencer(_)) && !shares_its_process(status, row) {
+        group.call.messages.note(
+            "note: update `sequencers` in the configuration of each process, and the profiles of other users",
+        );
+    }
     if is_outside && voter.is_none() {
         let advice = "the number of its sequencer is not known; unless that sequencer was removed completely, it can \
                       be added again; to prevent this: dfsctl node remove sequencer/N --force";

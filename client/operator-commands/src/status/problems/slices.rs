@@ -34,7 +34,8 @@ pub(crate) fn of(seen: &Seen, slices: &Slices<'_>) -> Vec<Problem> {
         let act = match log::obstacle(seen) {
             Some(obstacle) => format!(
                 "the {parts} may not be computable, because {obstacle}; start the materializers and log units that are away; if \
-                 their last holder was removed, give its store to a new materializer: see {RESCUE}"
+                 their last holder was removed, give its store to a new materializer; if its directory is lost, restore a backup or \
+                 salvage the log: see {RESCUE}"
             ),
             None => advice(slices, &unreadable, otherwise),
         };
