@@ -31,7 +31,7 @@ pub(crate) async fn listen(mount: Arc<Mount>, mut notices: Notices) {
             _ => None,
         };
         if !matches!(news, News::Changed { .. }) {
-            mount.with(|state| state.denied = denied);
+            mount.with(|state| (state.denied, state.resets) = (denied, state.resets + 1));
         }
         mount.with(|state| match news {
             News::Changed { notices, lsn } => {
@@ -125,6 +125,11 @@ pub(crate) async fn tick(mount: Arc<Mount>) {
             state.table.tick(mount.options.inodes_max, is_open);
             for ino in state.files.keys().copied().collect::<Vec<u64>>() {
                 tend(&mount, state, ino);
+            }
+            let unchecked = state.table.take_unchecked();
+            if mount.options.restricted.is_some() && !unchecked.is_empty() {
+                let own = mount.clone();
+                mount.spawn("closed", async move { own.expire_closed(unchecked).await });
             }
             mount.release_idle(state);
             mount.measure_if_due(state);

@@ -122,9 +122,6 @@ impl Filesystem for Kernel {
         let call = self.begin(req, ino, CallKind::Setattr);
         let process = call.process();
         self.serve(call, reply, |m| async move {
-            if change.size.is_some() && change.opened.is_none() {
-                m.check_way(process.pid, ino.0).await?;
-            }
             let change = m.without_set_gid(ino.0, change, process).await;
             m.set_attributes(ino.0, change).await
         });

@@ -103,6 +103,10 @@ pub(crate) struct State {
     pub(crate) owners: Arc<Owners>,
     /// The groups of a restricted user, as they were last read.
     pub(crate) groups: Vec<u32>,
+    /// Counts how often the stream of changes was reset or lost. A change of the user's groups does that too.
+    pub(crate) resets: u64,
+    /// The value of `resets` before `groups` were read.
+    pub(crate) groups_after: u64,
     /// The space of the cluster, and when it was read.
     pub(crate) space: Option<(u64, Disks)>,
     pub(crate) room: Room,
@@ -273,6 +277,8 @@ impl Mount {
                 unsaved_bytes: 0,
                 owners: Arc::default(),
                 groups: Vec::new(),
+                resets: 0,
+                groups_after: 0,
                 space: None,
                 room: Room::default(),
                 reservations: HashMap::new(),

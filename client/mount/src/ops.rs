@@ -3,6 +3,7 @@
 pub(crate) mod arriving;
 pub(crate) mod attributes;
 pub(crate) mod callers;
+mod closed;
 pub(crate) mod forgotten;
 pub(crate) mod let_go;
 pub(crate) mod list;

@@ -1453,25 +1453,45 @@ def wrong_answers(a, user, column):
 
 
 def check_closing(a, own):
-    """Closes directories through `a` whose files were used through `own`. Only open descriptors still work."""
-    calls = {"read": lambda it: it.read_bytes(), "write": opened, "cut": lambda it: os.truncate(it, 0)}
-    for name, call in calls.items():
+    """Takes permissions away from alice, who has used the files through `own`. Her open descriptors still work."""
+    def use(name):
         (a / name / "sub").mkdir(parents=True)
-        (a / name / "sub/f").write_bytes(b"bytes")
-        (a / name / "sub/f").chmod(0o666)
-        dfsctl("chown", "-R", "bob", f"/{a.name}/{name}")
-        file = os.open(own / name / "sub/f", os.O_RDWR)
+        (a / name / "sub").chmod(0o777)
+        dfsctl("chown", "bob", f"/{a.name}/{name}")
+        return os.open(own / name / "sub/f", os.O_RDWR | os.O_CREAT, 0o644), own / name / "sub/f"
+
+    for name, call in [("read", pathlib.Path.read_bytes), ("write", opened)]:
+        file, path = use(name)
         (a / name).chmod(0o700)
-        assert error_of(call, own / name / "sub/f") == error_of(call, own / name / "sub/f") == errno.EACCES, name
-        assert os.pread(file, 9, 0) == b"bytes" and os.write(file, b"B")
+        assert error_of(call, path) == error_of(call, path) == errno.EACCES, name
+        assert os.write(file, b"bytes") and os.pread(file, 9, 0) == b"bytes"
         os.close(file)
+
+    file, path = use("names")
+    os.close(file)
+    (a / "names").chmod(0o700)
+    until(lambda: error_of(os.stat, path) == errno.EACCES, 10)
+    assert error_of(os.unlink, path) == error_of(os.truncate, path, 0) == errno.EACCES
+
+    (own / "links").mkdir()
+    (own / "links/f").write_bytes(b"old")
+    os.link(own / "links/f", own / "link")
+    (own / "links").chmod(0)
+    (own / "link").write_bytes(b"new")
+
+    (a / "of-group").write_bytes(b"bytes")
+    for command in ["user set alice --join staff", f"chown bob:staff /{a.name}/of-group", f"chmod 640 /{a.name}/of-group"]:
+        dfsctl(*command.split())
+    until(lambda: not error_of((own / "of-group").read_bytes))
+    dfsctl("user", "set", "alice", "--leave", "staff")
+    until(lambda: error_of((own / "of-group").read_bytes) == errno.EACCES, 10)
 
 
 @promise
 def one_user(a, _):
     """A mount of a user who has signed in has the permissions of that user, and shows their files as those of the local user."""
     (a / "private").touch(0o600)
-    for command in ["security on", "user add alice", "user add bob", f"chown alice /{a.name}"]:
+    for command in ["security on", "user add alice", "user add bob --groups bob,staff", f"chown alice /{a.name}"]:
         dfsctl(*command.split())
     token = dfsctl("token", "issue", "alice").strip()
     own, _ = mount("one-user", f"/{a.name}", DFSCTL_TOKEN=token)

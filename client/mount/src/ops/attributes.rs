@@ -233,15 +233,16 @@ impl Mount {
             return Ok(());
         };
         let entry = self.entry(ino).await?;
-        if self.with(|state| permits(&entry, uid, &state.groups, wanted)) {
+        let resets = self.with(|state| state.resets);
+        if self.with(|it| it.groups_after == resets && permits(&entry, uid, &it.groups, wanted)) {
             return Ok(());
         }
-        // The user may have joined a group.
+        // The user may have joined or left a group.
         let access = Box::pin(self.fs.access()).await.map_err(errno)?;
         let user = access.users.into_iter().find(|user| user.uid == uid);
         let groups = user.map(|user| user.gids).unwrap_or_default();
         let is_permitted = permits(&entry, uid, &groups, wanted);
-        self.with(|state| state.groups = groups);
+        self.with(|state| (state.groups, state.groups_after) = (groups, resets));
         is_permitted.then_some(()).ok_or(Errno::EACCES)
     }
 }

@@ -7,12 +7,8 @@ use futures::future::join_all;
 
 use crate::errno::{Answered, errno};
 use crate::mount::{Mount, Place, State};
-use crate::rules::retries::CLOSED;
 use crate::rules::table::{Cause, Doubt, Found, Name, ROOT};
 use crate::running::is_call_abandoned;
-
-/// The permission to pass a directory.
-const SEARCH: u32 = 1;
 
 /// The answer of the cluster to a doubt, from the best to the worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,6 +24,7 @@ enum Verdict {
 impl Mount {
     /// Answers ESTALE if a name on the way to an inode has changed, or a directory there was closed.
     pub(super) async fn check_path(&self, pid: u32, ino: u64) -> Answered {
+        self.expire_closed_above(ino).await;
         let Some(ticket) = self.must_repeat(pid, ino, Some(ino)).await else {
             return Ok(());
         };
@@ -35,18 +32,7 @@ impl Mount {
         Err(Errno::ESTALE)
     }
 
-    /// Answers ESTALE only for a closed directory. `truncate` has locked its inode, so it cannot wait for invalidations.
-    pub(crate) async fn check_way(&self, pid: u32, ino: u64) -> Answered {
-        if self.options.restricted.is_none() {
-            return Ok(());
-        }
-        self.hear_all().await;
-        let must_repeat = self.is_closed_above(ino).await
-            && self.with(|state| state.retries.must_repeat(pid, Some(ino), vec![CLOSED]));
-        (!must_repeat).then_some(()).ok_or(Errno::ESTALE)
-    }
-
-    /// Does the same as [`Mount::check_path`] for a directory in which a look-up has just found nothing.
+    /// Does the same for a directory in which a look-up has just found nothing.
     pub(crate) async fn check_directory(&self, pid: u32, directory: u64) -> Answered {
         match self.must_repeat(pid, directory, None).await {
             Some(_) => Err(Errno::ESTALE),
@@ -86,37 +72,20 @@ impl Mount {
     /// lacks. Doubts that arise from now on are younger than the call, and do not count.
     async fn must_repeat(&self, pid: u32, ino: u64, opened: Option<u64>) -> Option<u64> {
         let doubts = self.with(|state| state.table.doubts_through(ino, state.retries.links(pid)));
-        let mut tickets = match doubts.is_empty() {
+        let tickets = match doubts.is_empty() {
             true => Vec::new(),
             false => Box::pin(self.remaining(&doubts)).await,
         };
-        let newest = tickets.iter().copied().max().unwrap_or(0);
-        if opened.is_some() && self.is_closed_above(ino).await {
-            tickets.push(CLOSED);
-        }
         // The thread gets ESTALE only once, and needs it for the call that it repeats after EINTR.
         if is_call_abandoned() {
             return None;
         }
+        let newest = tickets.iter().copied().max();
         let must_repeat = self.with(|state| {
             state.retries.forget_links(pid);
             state.retries.must_repeat(pid, opened, tickets)
         });
-        must_repeat.then_some(newest)
-    }
-
-    /// Returns whether the user may not search a directory above an inode. The kernel does not check the names that it has
-    /// cached, and a grant does not either (FOLD-M4). The cluster decides when the call is repeated, because it may begin further down.
-    async fn is_closed_above(&self, ino: u64) -> bool {
-        if self.options.restricted.is_none() {
-            return false;
-        }
-        for directory in self.with(|state| state.table.directories_above(ino)) {
-            if Box::pin(self.check_access(directory, SEARCH)).await == Err(Errno::EACCES) {
-                return true;
-            }
-        }
-        false
+        newest.filter(|_| must_repeat)
     }
 
     /// Asks the cluster about unwatched names, and returns the tickets of the doubts that remain. The kernel repeats a call

@@ -10,10 +10,6 @@ const THREADS_MAX: usize = 1 << 16;
 /// The symlinks that are remembered for a thread: as many as Linux follows in one path.
 const LINKS_MAX: usize = 40;
 
-/// The doubt about a path through a directory that the user may not search. The kernel keeps the names below it even if
-/// their look-ups are denied, so each call is repeated.
-pub(crate) const CLOSED: u64 = u64::MAX;
-
 #[derive(Default)]
 pub(crate) struct Retries {
     threads: HashMap<u32, Thread>,
@@ -71,12 +67,7 @@ impl Retries {
 
     /// Returns true if the call gets ESTALE. `opened` is `None` for a name that was not found. `doubts` identify the
     /// changes of names on its path.
-    pub(crate) fn must_repeat(
-        &mut self,
-        pid: u32,
-        opened: Option<u64>,
-        mut doubts: Vec<u64>,
-    ) -> bool {
+    pub(crate) fn must_repeat(&mut self, pid: u32, opened: Option<u64>, doubts: Vec<u64>) -> bool {
         if let Some(thread) = self.threads.get_mut(&pid) {
             // The path led to this inode during the system call, so later changes do not matter.
             let is_repeated = thread.reached.take().is_some_and(|it| Some(it) == opened);
@@ -90,7 +81,6 @@ impl Retries {
         if self.threads.len() >= THREADS_MAX {
             self.threads.clear();
         }
-        doubts.retain(|doubt| *doubt != CLOSED);
         let reached = opened;
         self.threads.insert(pid, Thread { doubts, reached });
         true
@@ -110,17 +100,6 @@ mod tests {
         retries.looked_up(1, 11);
         assert!(!retries.must_repeat(1, Some(11), vec![2]));
         assert!(retries.must_repeat(1, Some(11), vec![2]), "the next call");
-    }
-
-    #[test]
-    fn each_open_below_a_closed_directory_is_repeated_once() {
-        let mut retries = Retries::default();
-        assert!(retries.must_repeat(1, Some(10), vec![CLOSED]));
-        retries.found_nothing(1);
-        assert!(retries.must_repeat(1, Some(10), vec![CLOSED]));
-        retries.looked_up(1, 10);
-        assert!(!retries.must_repeat(1, Some(10), vec![CLOSED]));
-        assert!(retries.must_repeat(1, Some(10), vec![CLOSED]));
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! An `ino` is the number that the kernel uses, and an `inode` that of the cluster. They differ for the root and for
 //! entries below `.at`.
 
+mod closed;
 mod doubts;
 mod handles;
 mod handover;
@@ -10,7 +11,7 @@ mod searches;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use bytes::Bytes;
@@ -227,6 +228,8 @@ pub(crate) struct Table {
     last_own: u64,
     /// Counts how often the watch of the names of a directory has ended.
     names_ended: u64,
+    /// The directories whose permissions may have changed (`closed.rs`).
+    unchecked: BTreeSet<u64>,
     /// The caller sends these to the stream, in order.
     pub(crate) steps: Vec<Step>,
     /// The caller passes these inodes to the keeper again (MOUNT-M5).
@@ -250,6 +253,7 @@ impl Table {
             heard: None,
             last_own: 0,
             names_ended: 0,
+            unchecked: BTreeSet::new(),
             steps: Vec::new(),
             unnoted: Vec::new(),
             names: Queue::default(),
@@ -348,6 +352,9 @@ impl Table {
             directory: parent.entry.inode,
             lsn: child.lsn,
         };
+        if parent.watch == 0 || child.lsn < parent.entry.lsn {
+            self.unchecked.insert(at.parent);
+        }
         // The kernel ignores a listed entry that is not current, and the notice of the change would no longer find the name.
         if !is_current && known.is_some_and(|known| known.ino != child.ino) {
             self.distrust_name(at);
@@ -592,6 +599,7 @@ impl Table {
             (node.watch, node.deferred, node.own) = (0, None, Vec::new());
             node.has_pages = false;
             self.inodes.repeat(Invalidation::Attributes { ino });
+            self.check_later(ino);
             self.invalidate(ino);
         }
     }

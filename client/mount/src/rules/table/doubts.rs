@@ -1,7 +1,5 @@
 //! Remembers the names that the kernel may still follow although they are outdated.
 
-use std::collections::BTreeSet;
-
 use super::{Child, Found, Name, Node, Table};
 use crate::rules::invalidations::Invalidation;
 use crate::rules::retries::Link;
@@ -81,16 +79,6 @@ impl Table {
             doubts.extend(above_others.filter(|doubt| doubt.ticket > node.found_after));
         }
         doubts
-    }
-
-    /// Returns the directories through which the kernel may have reached an inode, each once.
-    pub(crate) fn directories_above(&self, ino: u64) -> BTreeSet<u64> {
-        let names = self.way_up(ino).take(1).flat_map(Node::names);
-        let parents = names.flat_map(|at| {
-            let further = self.way_up(at.parent).map(|node| node.at.parent);
-            std::iter::once(at.parent).chain(further)
-        });
-        parents.collect()
     }
 
     fn doubts_of(&self, node: &Node) -> impl Iterator<Item = Doubt> {

@@ -1,0 +1,34 @@
+//! Ends the cached names of a directory that a restricted user may no longer search. The kernel does not check permissions
+//! for that user, and a grant for an entry further down skips the way to it (FOLD-M4).
+
+use fuser::Errno;
+
+use crate::mount::Mount;
+
+/// The permission to pass a directory.
+const SEARCH: u32 = 1;
+
+impl Mount {
+    /// Checks the directories above an inode, so that `open` sees a change at once.
+    pub(super) async fn expire_closed_above(&self, ino: u64) {
+        if self.options.restricted.is_some() {
+            let above = self.with(|state| state.table.directories_above(ino));
+            Box::pin(self.expire_closed(above)).await;
+        }
+    }
+
+    /// Reading a directory also watches it again, so its next change is noticed.
+    pub(crate) async fn expire_closed(&self, directories: impl IntoIterator<Item = u64>) {
+        for directory in directories {
+            if !self.with(|state| state.table.has_names(directory)) {
+                continue;
+            }
+            let checked = self.check_access(directory, SEARCH).await;
+            self.with(|state| match checked {
+                Ok(()) => {}
+                Err(it) if it == Errno::EACCES => state.table.close(directory),
+                Err(_) => state.table.check_later(directory),
+            });
+        }
+    }
+}
