@@ -24,8 +24,11 @@ impl Lost {
         entry.is_file() && entry.size > 0 && !is_known_whole
     }
 
-    /// Finds out whether the contents of a file are lost.
+    /// Finds out whether the contents of a file are lost. A read without an answer counts as that.
     pub(crate) async fn has(&self, fs: &Fs, at: &Address, when: When) -> Result<bool, Refusal> {
-        fs.is_lost(at, when, self.ask(fs).await).await
+        match fs.is_lost(at, when, self.ask(fs).await).await {
+            Err(refusal) if !refusal.is_final() => Ok(true),
+            found => found,
+        }
     }
 }

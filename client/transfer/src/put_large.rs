@@ -130,7 +130,7 @@ struct At {
 impl Large<'_> {
     /// Returns where to continue. The stored bytes must equal the beginning of the local file, whose position is then
     /// after them. `None`: the unfinished file belongs to another file with the same name, size and time, and another
-    /// put may be writing it.
+    /// put may be writing it. Pieces that the cluster has lost are removed.
     async fn begin(&self, found: &Found) -> Result<Option<At>, Refusal> {
         let fs = &self.put.fs;
         let Some(there) = fs.find(&self.unfinished, When::Head).await? else {
@@ -144,7 +144,17 @@ impl Large<'_> {
             version: there.value.lsn,
             lsn: there.lsn,
         };
-        Ok(self.is_beginning(&there).await?.then_some(at))
+        if !self.is_beginning(&there).await? {
+            return Ok(None);
+        }
+        let pieces = self.put.lost.has(fs, &self.unfinished, When::Lsn(at.lsn));
+        if !Box::pin(pieces).await? {
+            return Ok(Some(at));
+        }
+        unfinished::remove(self.put, &self.unfinished, at.version).await?;
+        let contents = self.contents.clone();
+        fs.env().blocking(move || contents.rewind()).await?;
+        Ok(Some(At::default()))
     }
 
     /// Returns whether the local file begins with the stored bytes. Its position is then after them.

@@ -72,7 +72,13 @@ impl Fs {
         if !groups.is_disjoint(&lost.whole) {
             return Ok(true);
         }
-        Ok(!groups.is_disjoint(&lost.partly) && self.read_through(at, when).await.is_err())
+        if groups.is_disjoint(&lost.partly) {
+            return Ok(false);
+        }
+        match self.read_through(at, when).await {
+            Err(refusal) if refusal.is_data_loss() => Ok(true),
+            read => read.map(|()| false),
+        }
     }
 
     async fn read_through(&self, at: &Address, when: When) -> Result<(), Refusal> {

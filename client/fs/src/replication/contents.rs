@@ -385,7 +385,7 @@ impl Decision<'_> {
         };
         let overwrites = !is_copy && version.entry.is_file();
         let parts = Parts {
-            bytes: overwrites || Box::pin(self.needs_repair(loser)).await?,
+            bytes: overwrites || Box::pin(self.needs_repair(loser)).await,
             ..Parts::ALL
         };
         if overwrites {
@@ -415,15 +415,12 @@ impl Decision<'_> {
     }
 
     /// FS-F25: returns whether a copy has lost its bytes. If sending them was refused, the stream continues without that.
-    async fn needs_repair(&self, copy: &Node) -> Result<bool, Refusal> {
-        let has_extents = copy.entry.as_ref().is_some_and(|it| it.extents > 0);
-        if !has_extents || self.attempt.sends_present {
-            return Ok(false);
-        }
-        Ok(match self.present_version(copy).await? {
-            Some(version) => self.end(copy.side).has_lost(&version).await,
+    async fn needs_repair(&self, copy: &Node) -> bool {
+        let end = self.end(copy.side);
+        match copy.entry.as_ref().filter(|_| !self.attempt.sends_present) {
+            Some(file) => end.has_lost(file, end.seen_lsn()).await,
             None => false,
-        })
+        }
     }
 
     /// Returns the write that gives an entry these parts of a version. The caller sets its rows.
@@ -466,7 +463,8 @@ impl Decision<'_> {
         let action = if sends_bytes {
             let ranges = ranges_to_send(written, old.entry.size, version.entry.size);
             let ranges = ranges.filter(|_| access.is_none());
-            let is_lost = ranges.is_some() && Box::pin(self.end(node.side).has_lost(&old)).await;
+            let is_lost = ranges.is_some()
+                && Box::pin(self.end(node.side).has_lost(&old.entry, old.lsn)).await;
             Action::Fill {
                 attr,
                 ranges: ranges.filter(|_| !is_lost),

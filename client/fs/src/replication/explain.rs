@@ -77,7 +77,7 @@ impl Stream {
         let what = format!("{} of {file}", refusal.get().what);
         let advice = format!(
             "Write this file again, or remove it. Both are sent, so first save its version in the {receiver} if you need that. \
-             The {receiver} may also have the only copies of other unreadable files; dfsctl sync gets them back"
+             The {receiver} may also have the only copies of other unreadable files: see deploy/docs/streams.md#when-a-copy-is-lost"
         );
         with_side(refusal.naming(what).advice(advice), sender)
     }

@@ -6,15 +6,16 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use super::contents::{COMPARED_BYTES_MAX, Version};
-use super::end::End;
+use super::contents::COMPARED_BYTES_MAX;
+use super::end::{End, address, place_of};
+use crate::entry::Entry;
 use crate::ops::lost_groups::LostGroups;
 use crate::when::When;
 
 /// The cluster is asked again after this time, so a stream without losses rarely needs a further round trip.
 const KNOWN_FOR: Duration = Duration::from_secs(10);
-/// Limits the memory for the files that were checked.
-const INTACT_MAX: usize = 1 << 16;
+/// The same groups may lose further extents, so intact files are checked again after so many answers.
+const INTACT_FOR_ANSWERS: u32 = 60;
 
 #[derive(Default)]
 pub(super) struct Losses(Mutex<Known>);
@@ -23,34 +24,49 @@ pub(super) struct Losses(Mutex<Known>);
 struct Known {
     groups: LostGroups,
     asked_at: Option<Instant>,
-    /// The inodes that were found intact since the groups have changed. Otherwise each append could read its whole file.
+    /// The inodes that were found intact. Otherwise each append could read its whole file.
     intact: BTreeSet<u64>,
+    /// The number of answers since `intact` was emptied.
+    answers: u32,
+}
+
+impl Known {
+    fn learn(&mut self, groups: LostGroups) {
+        self.answers += 1;
+        if groups != self.groups || self.answers >= INTACT_FOR_ANSWERS {
+            (self.groups, self.intact, self.answers) = (groups, BTreeSet::new(), 0);
+        }
+    }
 }
 
 impl End {
-    /// Returns whether a file of this cluster is known to be unreadable. Without an answer, it counts as intact.
-    pub(super) async fn has_lost(&self, file: &Version) -> bool {
-        let entry = &file.entry;
-        if entry.extents == 0 || entry.size > COMPARED_BYTES_MAX {
+    /// Returns whether a file that this cluster has at `lsn` is known to be unreadable. Without an answer, it is not.
+    pub(super) async fn has_lost(&self, file: &Entry, lsn: u64) -> bool {
+        if file.extents == 0 {
             return false;
         }
-        let groups = {
-            let (mut known, now) = (self.losses.0.lock().await, self.fs.env().now());
-            if known.asked_at.is_none_or(|at| now >= at + KNOWN_FOR) {
-                let groups = Box::pin(self.fs.lost_groups()).await.unwrap_or_default();
-                if groups != known.groups || known.intact.len() >= INTACT_MAX {
-                    known.intact.clear();
+        let mut groups = {
+            let (mut known, env) = (self.losses.0.lock().await, self.fs.env());
+            if known.asked_at.is_none_or(|at| env.now() >= at + KNOWN_FOR) {
+                if let Ok(groups) = Box::pin(self.fs.lost_groups()).await {
+                    known.learn(groups);
                 }
-                (known.groups, known.asked_at) = (groups, Some(self.fs.env().now()));
+                known.asked_at = Some(env.now());
             }
-            if known.groups.is_empty() || known.intact.contains(&entry.inode) {
+            if known.groups.is_empty() || known.intact.contains(&file.inode) {
                 return false;
             }
             known.groups.clone()
         };
-        let found = Box::pin(self.fs.is_lost(&file.at, When::Lsn(file.lsn), &groups)).await;
+        if file.size > COMPARED_BYTES_MAX {
+            groups.partly.clear(); // only a read shows whether these have lost the file
+        }
+        let Ok(at) = address(&place_of(file)) else {
+            return false;
+        };
+        let found = Box::pin(self.fs.is_lost(&at, When::Lsn(lsn), &groups)).await;
         if matches!(found, Ok(false)) {
-            self.losses.0.lock().await.intact.insert(entry.inode);
+            self.losses.0.lock().await.intact.insert(file.inode);
         }
         found.unwrap_or(false)
     }

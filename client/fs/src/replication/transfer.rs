@@ -127,19 +127,12 @@ impl Stream {
         };
         let there = Address::below(MAIN_TREE, to.place.parent, &pieces.name)?;
         let arrived = Box::pin(to.fs.stat(&there, When::Head)).await?;
-        let arrived = Version {
-            side: version.side.other(),
-            at: there,
-            lsn: arrived.lsn,
-            entry: arrived.value,
-            object: None,
-        };
-        if !arrived.entry.is_copy_of(&pieces)
-            || Box::pin(self.end(arrived.side).has_lost(&arrived)).await
+        let receiver = self.end(version.side.other());
+        if !arrived.is_copy_of(&pieces) || Box::pin(receiver.has_lost(&arrived, arrived.lsn)).await
         {
             return Ok(None);
         }
-        Box::pin(to.copy_from(&arrived.at, When::Lsn(arrived.lsn)))
+        Box::pin(to.copy_from(&there, When::Lsn(arrived.lsn)))
             .await
             .map(Some)
     }

@@ -29,6 +29,7 @@ mod host;
 mod last_copy;
 mod library;
 mod long_paths;
+mod lost_bytes;
 mod manual;
 mod members;
 mod mirrors;

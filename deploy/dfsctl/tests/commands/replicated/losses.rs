@@ -1,24 +1,7 @@
 //! Tests streams whose clusters have lost bytes of files.
 use super::{ok, put, two_systems};
 use crate::backups::damage;
-use crate::system::{System, until};
-
-/// Deletes the bytes of all files, and waits until the system knows that.
-fn lose_extents(system: &System) {
-    ok(system, "dev down");
-    let listed = std::fs::read_dir(system.path("dev")).expect("listed");
-    let extents = listed.filter_map(|it| std::fs::read_dir(it.ok()?.path().join("extents")).ok());
-    for file in extents.flatten().flatten() {
-        if file.file_name().as_encoded_bytes().starts_with(b"extents-") {
-            std::fs::remove_file(file.path()).expect("removed");
-        }
-    }
-    ok(system, "dev up");
-    until("has it noticed the loss", || {
-        let problems = system.json_with_any_code("status")["problems"].to_string();
-        problems.contains("fsck --unreadable").then_some(())
-    });
-}
+use crate::lost_bytes::lose_extents;
 
 #[test]
 fn a_stream_passes_an_unreadable_version_once_it_is_replaced_or_removed() {
