@@ -178,8 +178,8 @@ impl v1::Members {
         })
     }
 
-    /// Also leaves out the stopped processes of removed sequencers. `group` has the addresses of the present ones. If one of
-    /// these has another spelling here, nobody can tell which process it is.
+    /// Like `expected`, but without the stopped processes of removed sequencers. `group` has the addresses of the present
+    /// ones. If one of these matches no member, nothing is left out.
     pub fn expected_with(&self, group: &[String]) -> Vec<&v1::Member> {
         let is_listed = |address: &String| self.members.iter().any(|it| it.address == *address);
         let is_known = !group.is_empty() && group.iter().all(is_listed);

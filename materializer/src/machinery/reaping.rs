@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use dfs_wire::jobs::keeps_garbage;
 use dfs_wire::{Code, Refusal};
+use prost::Message;
 use tokio::time::Instant;
 
 use super::config::SEARCH_STEP_MAX;
@@ -316,12 +317,13 @@ impl Reaper {
 
     async fn reap_entries(&self, directory: Directory, entries: Vec<Below>) -> Result<(), Stop> {
         let contents = entries.iter().filter_map(|it| it.value.content.as_ref());
-        let inline_bytes: usize = contents.map(|it| it.inline.len()).sum();
+        let carried_bytes: usize = contents.map(Message::encoded_len).sum();
         for reaping in of_entries(directory.tree, entries) {
             self.reap(reaping).await?;
         }
-        if self.hub.members().units.iter().any(|it| it.live && it.full) {
-            let pause_us = inline_bytes as u64 / CARRIED_BYTES_PER_US;
+        let is_full = self.hub.members().units.iter().any(|it| it.live && it.full);
+        if is_full && self.hub.slices.map.load().is_some() {
+            let pause_us = carried_bytes as u64 / CARRIED_BYTES_PER_US;
             self.hub.env.sleep(Duration::from_micros(pause_us)).await;
         }
         Ok(())

@@ -18,8 +18,19 @@ use std::collections::BTreeMap;
 /// A record for many entries gets no further one at this size. The rest of its space is enough for the largest step.
 pub(crate) const BATCH_BYTES: usize = RECORD_BYTES_MAX / 4;
 
-/// A file with so few bytes costs the log about as much as any other record.
-const CHEAP_BYTES: usize = 256;
+/// A content of this size costs the log about as much as any other record.
+const CHEAP_BYTES: u64 = 256;
+
+/// Returns the bytes that a content has in extents.
+pub(super) fn stored_bytes(content: &v1::Content) -> u64 {
+    let stored = content.extents.iter().filter(|it| it.extent.is_some());
+    stored.map(|it| u64::from(it.length)).sum()
+}
+
+/// Returns whether carrying a content takes more space than its removal frees. Its patches count too.
+pub(super) fn is_small_file(content: &v1::Content) -> bool {
+    content.encoded_len() as u64 > CHEAP_BYTES.max(stored_bytes(content))
+}
 
 /// Returns whether these bytes, which [`add`] has put at the end of a record, repeat the bytes of a small file.
 pub(crate) fn repeats_small_file(added: &[u8]) -> bool {
@@ -29,7 +40,7 @@ pub(crate) fn repeats_small_file(added: &[u8]) -> bool {
         .into_iter()
         .map(|it| EntryValue::decode(it.value));
     let mut contents = values.filter_map(|it| it.ok()?.content);
-    contents.any(|it| it.inline.len() > CHEAP_BYTES)
+    contents.any(|it| is_small_file(&it))
 }
 
 /// Returns whether records carry entries. That begins with the record after the first map.

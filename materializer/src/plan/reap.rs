@@ -85,10 +85,11 @@ pub(crate) fn of_entries(tree: u64, entries: Vec<Below>) -> Vec<Reaping> {
     records
 }
 
-/// Returns whether the removal of an entry may free extents. A file with several names has its content in another row.
+/// Returns whether the removal of an entry may free more than it costs. A file with several names has its content in another row.
 pub(crate) fn may_free_extents(entry: &Below) -> bool {
     let content = entry.value.content.as_ref();
-    entry.value.linked || content.is_some_and(|it| !it.extents.is_empty())
+    entry.value.linked
+        || content.is_some_and(|it| carry::stored_bytes(it) > 0 && !carry::is_small_file(it))
 }
 
 /// FOLD-B6, FOLD-B15: refuses in safe mode and during a pause, also if their record is still in flight. A round can last hours,

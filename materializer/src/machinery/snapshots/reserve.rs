@@ -21,8 +21,8 @@ const LIST_BYTES: u64 = 1 << 20;
 /// before any part of it is stored.
 pub(super) async fn check(hub: &RoleHub, snapshot: Snapshot, frees: u64) -> Result<(), Refusal> {
     let refused = |why: String| {
-        let advice = "Remove files, or shorten the history (dfsctl config set retention_seconds N), and wait until this takes \
-                      effect; or enlarge the disks of the log units";
+        let advice = "Remove files, and repeat dfsctl gc run --keep 0s until this works: what is removed can then not be \
+                      restored. Or shorten the history (dfsctl config set retention_seconds N), or enlarge the disks of the log units";
         Err(Refusal::new(Code::NoSpace, "snapshot", why).advice(advice))
     };
     let placement = place_in_reserve(hub, None, &[]).await?;

@@ -200,9 +200,10 @@ impl<A> Shard<A> {
 }
 
 fn no_space_to_carry() -> Refusal {
-    let why = "the log units are full, and with slices its removal would write its bytes to the log again";
-    let advice = "Remove large files, enlarge the disks, or add log units";
-    Refusal::new(Code::NoSpace, "cannot change a small file", why).advice(advice)
+    let why = "the log units are full, and with slices that would copy its bytes into the log";
+    let advice =
+        "Remove large files first, enlarge the disks, or add log units; dfsctl status says how";
+    Refusal::new(Code::NoSpace, "cannot remove or change a small file", why).advice(advice)
 }
 
 fn no_space() -> Refusal {

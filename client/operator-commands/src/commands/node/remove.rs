@@ -120,7 +120,8 @@ async fn remove(
     if is_outside || matches!(row.name, Named::Sequencer(_)) {
         group.remember().await?;
     }
-    if matches!(row.name, Named::Sequencer(_)) && !shares_its_process(status, row) {
+    let at_address = status.group.iter().filter(|it| it.address == row.address);
+    if matches!(row.name, Named::Sequencer(_)) && at_address.count() == 1 {
         group.call.messages.note(
             "note: update `sequencers` in the configuration of each process, and the profiles of other users",
         );
