@@ -1467,17 +1467,29 @@ def check_closing(a, own):
         assert os.write(file, b"bytes") and os.pread(file, 9, 0) == b"bytes"
         os.close(file)
 
+    (a / "twice").mkdir()
+    (a / "twice/f").touch()
+    dfsctl("chown", "bob", f"/{a.name}/twice")
+    for _ in range(2):
+        (a / "twice").chmod(0o755)
+        (own / "twice/f").stat()
+        (a / "twice").chmod(0o700)
+        assert error_of((own / "twice/f").read_bytes) == errno.EACCES
+
     file, path = use("names")
     os.close(file)
     (a / "names").chmod(0o700)
     until(lambda: error_of(os.stat, path) == errno.EACCES, 10)
     assert error_of(os.unlink, path) == error_of(os.truncate, path, 0) == errno.EACCES
 
-    (own / "links").mkdir()
-    (own / "links/f").write_bytes(b"old")
-    os.link(own / "links/f", own / "link")
+    (own / "links/sub").mkdir(parents=True)
+    (own / "links/sub/f").write_bytes(b"old")
+    os.link(own / "links/sub/f", own / "link")
+    below = os.open(own / "links/sub", os.O_RDONLY)
     (own / "links").chmod(0)
     (own / "link").write_bytes(b"new")
+    assert code_of(start(lambda: os.mkdir("new", dir_fd=below))) == 0
+    os.close(below)
 
     (a / "of-group").write_bytes(b"bytes")
     for command in ["user set alice --join staff", f"chown bob:staff /{a.name}/of-group", f"chmod 640 /{a.name}/of-group"]:

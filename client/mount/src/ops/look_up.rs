@@ -43,6 +43,10 @@ impl Mount {
         }
         match self.find(pid, &at, parent).await {
             Err(it) if it == Errno::ENOENT => Err(self.miss(pid, &at).await),
+            Err(errno) => {
+                self.with(|state| state.retries.found_nothing(pid));
+                Err(errno)
+            }
             found => found,
         }
     }

@@ -2,6 +2,7 @@
 //! kernel looks the path up again. Call [`Mount::hear_all`] first.
 
 use dfs_fs::{Address, Entry, Seen, When};
+use dfs_wire::Code;
 use fuser::Errno;
 use futures::future::join_all;
 
@@ -65,7 +66,11 @@ impl Mount {
         let Some(address) = self.place(ROOT).ok().and_then(below) else {
             return true;
         };
-        !matches!(self.fs.find(&address, When::Head).await, Ok(None))
+        match self.fs.find(&address, When::Head).await {
+            Ok(found) => found.is_some(),
+            // The call may have begun below a closed directory, and its repetition could not pass that.
+            Err(refusal) => refusal.code() != Code::Denied,
+        }
     }
 
     /// Returns the ticket of the newest change if the call gets ESTALE. `opened` is `None` for a name that a directory
