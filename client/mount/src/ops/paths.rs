@@ -68,7 +68,7 @@ impl Mount {
         };
         match self.fs.find(&address, When::Head).await {
             Ok(found) => found.is_some(),
-            // The call may have begun below a closed directory, and its repetition could not pass that.
+            // The call may have begun below a closed directory, so repeating it would not help.
             Err(refusal) => refusal.code() != Code::Denied,
         }
     }
