@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dfs_env::Env;
-use dfs_segment::{AppendError, CommitError, Entry, Position, Writer};
+use dfs_segment::{AppendError, CommitError, Entry, Position, Room, Writer};
 use dfs_wire::frame::Frame;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
@@ -17,7 +17,7 @@ use crate::log::traced::Traced;
 use crate::unit::note::Note;
 
 /// The size of one round. It is large enough that the sync takes most of the time, and small enough to finish soon.
-const ROUND_BYTES_MAX: usize = 8 << 20;
+const ROUND_BYTES_MAX: u64 = 8 << 20;
 /// LOG-U6: the longest time that stamps wait for frames to be synced with them.
 const STAMP_IDLE: Duration = Duration::from_secs(1);
 /// If there are more stamps than this, they do not wait, because they are held in memory.
@@ -28,6 +28,10 @@ const MARK_IDLE: Duration = Duration::from_millis(20);
 /// The interval at which the free space is checked. Between two checks, less than the headroom is written.
 const ROOM_LOOK: Duration = Duration::from_millis(500);
 const ROOM_LOOK_BYTES: u64 = 16 << 20;
+/// LOG-U8: frames leave this part of the smallest segment free, for the notes that a release needs.
+const RELEASE_PARTS: u64 = 16;
+/// An upper bound of what headers and encryption add to a frame in the stream.
+const FRAME_OVERHEAD_BYTES: u64 = 256;
 /// Used when no timer is set.
 const NEVER: Duration = Duration::from_secs(3600);
 
@@ -39,6 +43,12 @@ pub(crate) struct StagedFrame {
     pub(crate) _room: Arc<StagingPermit>,
     /// Set if the frame holds records of sampled requests.
     pub(crate) traced: Option<Box<Traced>>,
+}
+
+impl StagedFrame {
+    fn stream_bytes(&self) -> u64 {
+        self.frame.bytes().len() as u64 + FRAME_OVERHEAD_BYTES
+    }
 }
 
 /// Kept until the last frame of an order is durable or dropped.
@@ -84,6 +94,19 @@ pub(crate) struct Rounds {
     unmarked_since: Option<Instant>,
     room_seen: Instant,
     bytes_since_room: u64,
+    /// The bytes of frames that the next round may have. It is limited only while the disk is full.
+    frame_room: u64,
+}
+
+/// LOG-U8: returns how many bytes of frames fit into one segment, so that the notes of a release still fit after them.
+/// Without these notes the unit could not free trimmed log.
+fn frame_room(room: &Room, segment_bytes_min: u64) -> u64 {
+    let in_new = match room.disk.available >= segment_bytes_min {
+        true => segment_bytes_min,
+        false => 0,
+    };
+    let largest = room.in_segment.max(room.in_spare).max(in_new);
+    largest.saturating_sub(segment_bytes_min / RELEASE_PARTS)
 }
 
 impl Rounds {
@@ -99,6 +122,7 @@ impl Rounds {
             unmarked_since: None,
             room_seen,
             bytes_since_room: u64::MAX,
+            frame_room: u64::MAX,
         }
     }
 
@@ -117,8 +141,9 @@ impl Rounds {
         let mut round = self.turned_away.take().unwrap_or_default();
         let again = !round.frames.is_empty() || !round.notes.is_empty();
         if !again {
-            round.notes = self.take_notes(now, staged.len(), stopping);
-            self.stage(&mut round, staged)
+            let frames = self.fitting(staged);
+            round.notes = self.take_notes(now, frames, stopping);
+            self.stage(&mut round, staged.drain(..frames))
                 .map_err(|e| format!("write the log: {e}"))?;
         }
         if round.frames.is_empty() && round.notes.is_empty() {
@@ -143,6 +168,17 @@ impl Rounds {
                 committed,
             }
         })))
+    }
+
+    /// Returns how many of the first frames belong to the next round.
+    fn fitting(&self, staged: &VecDeque<StagedFrame>) -> usize {
+        let mut bytes = 0;
+        let fits = |next: &&StagedFrame| {
+            let has_begun_in_round = bytes < ROUND_BYTES_MAX;
+            bytes += next.stream_bytes();
+            has_begun_in_round && bytes <= self.frame_room
+        };
+        staged.iter().take_while(fits).count()
     }
 
     fn trace_sync(&self, round: &mut Round) {
@@ -206,7 +242,7 @@ impl Rounds {
     fn stage(
         &mut self,
         round: &mut Round,
-        staged: &mut VecDeque<StagedFrame>,
+        frames: impl Iterator<Item = StagedFrame>,
     ) -> Result<(), AppendError> {
         let Some(writer) = &mut self.writer else {
             return Ok(());
@@ -216,12 +252,8 @@ impl Rounds {
             let position = writer.append(Entry { kind, bytes })?;
             first.get_or_insert(position);
         }
-        let mut bytes_left = ROUND_BYTES_MAX;
-        while bytes_left > 0
-            && let Some(next) = staged.pop_front()
-        {
+        for next in frames {
             let (kind, bytes) = (KIND_FRAME, next.frame.bytes().clone());
-            bytes_left = bytes_left.saturating_sub(bytes.len());
             let position = writer.append(Entry { kind, bytes })?;
             first.get_or_insert(position);
             round.positions.push(position.0);
@@ -278,7 +310,8 @@ impl Rounds {
         let full = self.ledger.state.lock().is_full();
         let waited = now >= self.room_seen + ROOM_LOOK;
         // The space is checked even if little was written, because other files on the file system grow, too.
-        let may_differ = waited && (full || self.bytes_since_room > 0);
+        let has_written = self.bytes_since_room > 0;
+        let may_differ = (waited && (full || has_written)) || (full && has_written);
         if self.bytes_since_room < ROOM_LOOK_BYTES && !may_differ && !self.is_turned_away() {
             return Ok(None);
         }
@@ -287,6 +320,12 @@ impl Rounds {
         let space = space.map_err(|e| format!("the free space of the disk cannot be read: {e}"))?;
         let full = self.is_turned_away() || space.is_full();
         self.keep_free(if full { 0 } else { space.headroom() });
+        self.frame_room = u64::MAX;
+        if let Some(writer) = self.writer.as_mut().filter(|_| full) {
+            let room = writer.room().await;
+            let room = room.map_err(|e| format!("write the log: {e}"))?;
+            self.frame_room = frame_room(&room, self.ledger.config.segment_bytes_min);
+        }
         Ok(Some(full))
     }
 

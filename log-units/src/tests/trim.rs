@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use dfs_env::sim::SimWorld;
-use dfs_wire::Code;
+use dfs_wire::{Code, Tag};
 
 use super::fake::Known;
 use super::rig::{Appender, NODE, Rig, find, known_lane, one_lane, run};
@@ -91,6 +91,34 @@ fn a_trim_on_a_full_disk_is_carried_out_later() {
         let after = rig.status().await.log_bytes;
         assert!(after < before / 2, "{after} of {before} bytes are left");
         assert!(rig.scan(101, 121).await.is_ok());
+    });
+}
+
+/// Another program takes the rest of the disk, and privileged frames fill the segments that the unit has.
+#[test]
+fn a_unit_without_a_free_byte_releases_trimmed_log() {
+    run(7, |world| async move {
+        let (rig, mut appender) = one_lane(&world, |config| {
+            (config.segment_bytes_min, config.segment_bytes_max) = (1 << 20, 1 << 20);
+        })
+        .await;
+        for _ in 0..60 {
+            appender.append(1, 100_000).await;
+            appender.durable().await;
+            rig.fake.cut(&[appender.end()]);
+        }
+        seconds(2).await;
+        rig.log_disk().set_capacity(rig.log_disk().used());
+        for _ in 0..300 {
+            let frame = appender.make_with(1, 10_000, Tag::shard(0), true);
+            appender.send(&[frame]).await;
+            dfs_env::current().sleep(Duration::from_millis(20)).await;
+        }
+        let durable = |rig: &Rig| rig.fake.known.lock().durable.last().map(|end| end.1);
+        assert!(durable(&rig) < Some(appender.end_idx()), "all frames fit");
+        rig.fake.trim(55);
+        seconds(5).await;
+        assert_eq!(durable(&rig), Some(appender.end_idx()));
     });
 }
 
