@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Name, Node, Table};
+use super::{Node, Table};
 
 impl Table {
     /// Notes a directory whose permissions may have changed since one of its names was looked up.
@@ -27,9 +27,8 @@ impl Table {
 
     /// Makes the kernel look all names of a directory up again. The cluster then refuses them.
     pub(crate) fn close(&mut self, parent: u64) {
-        let names = self.node(parent).map(|it| it.children.keys().cloned());
-        for name in Vec::from_iter(names.into_iter().flatten()) {
-            self.distrust_name(&Name { parent, name });
+        for at in self.names_in(parent) {
+            self.distrust_name(&at);
         }
     }
 

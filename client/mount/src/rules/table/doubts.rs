@@ -48,15 +48,19 @@ impl Table {
     /// Does the same for all names of a directory, because their watch has ended.
     pub(super) fn distrust_names(&mut self, parent: u64) {
         self.names_ended += 1;
-        let names = self.node(parent).map(|it| it.children.keys().cloned());
-        for name in Vec::from_iter(names.into_iter().flatten()) {
-            let at = Name { parent, name };
+        for at in self.names_in(parent) {
             match self.expire(&at) {
                 (ticket, Some(node)) if node.names().any(|it| *it == at) => node.unwatched = ticket,
                 (ticket, Some(node)) => node.outdated = ticket,
                 (_, None) => {}
             }
         }
+    }
+
+    pub(super) fn names_in(&self, parent: u64) -> Vec<Name> {
+        let names = self.node(parent).map(|it| it.children.keys().cloned());
+        let names = names.into_iter().flatten();
+        names.map(|name| Name { parent, name }).collect()
     }
 
     /// Queues the invalidation of a name, and drops it from the table. Returns the ticket, and the node that had the name.
