@@ -91,6 +91,7 @@ fn a_group_grows_moves_its_leadership_and_shrinks() {
     system.refused(11, ["node", "drain", "unit/1"]);
     system.refused(3, ["node", "drain", "unit/9"]);
     system.refused(2, ["node", "drain", "sequencer/1"]);
+    system.refused(3, ["node", "drain", "node/9"]);
     system.refused(2, ["node", "remove", "sequencer/1", "--lost"]);
     system.refused(3, ["node", "get", "sequencer/2"]);
     system.refused(6, ["node", "add", &free_address(), "--timeout", "2s"]);

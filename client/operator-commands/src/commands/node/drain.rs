@@ -24,18 +24,18 @@ const ASK_EVERY: Duration = Duration::from_millis(500);
 /// A number without a role is that of a unit.
 fn member(text: &str) -> Result<Named, String> {
     match text.parse() {
-        Ok(Named::Sequencer(_) | Named::Node(_)) => Err(
+        Ok(Named::Sequencer(_)) => Err(
             "this command is only for units and materializers; dfsctl node list shows their names"
                 .to_owned(),
         ),
-        Ok(named @ (Named::Materializer(_) | Named::Address(_))) => Ok(named),
+        Ok(named @ (Named::Materializer(_) | Named::Node(_) | Named::Address(_))) => Ok(named),
         _ => named::unit(text).map(Named::Unit),
     }
 }
 
 #[derive(clap::Args, Debug)]
 pub struct Args {
-    /// The member: unit/N, materializer/N, or the address of a process with one role
+    /// The member: unit/N, materializer/N, or a process with one role, as node/N or by its address
     #[arg(value_name = "NAME", value_parser = member)]
     member: Named,
     /// End the drain: the member gets new data again
@@ -72,9 +72,9 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
 
 async fn drain(call: &Call, args: Args) -> Outcome {
     let member = match &args.member {
-        address @ Named::Address(_) => {
+        process @ (Named::Node(_) | Named::Address(_)) => {
             let status = Group::find(call).await?.status_for_change().await?;
-            list::one(call, &status, address).await?.name
+            list::one(call, &status, process).await?.name
         }
         member => member.clone(),
     };
