@@ -378,11 +378,7 @@ impl Processes {
         for name in self.cluster.units() {
             for part in ["log", "extents"] {
                 let disk = world.disk(name, format!("d/unit-1/{part}"));
-                let headroom = dfs_env::Space {
-                    total: disk.used(),
-                    available: 0,
-                    disk: 0,
-                };
+                let headroom = dfs_env::Space::reported(disk.used(), 0);
                 disk.set_capacity(disk.used() + headroom.headroom() - lacking);
             }
         }

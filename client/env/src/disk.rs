@@ -43,6 +43,15 @@ pub struct Space {
 const HEADROOM_BYTES: std::ops::RangeInclusive<u64> = 64 << 20..=1 << 30;
 
 impl Space {
+    /// Returns the space that another process has reported without naming its file system.
+    pub fn reported(total: u64, available: u64) -> Space {
+        Space {
+            total,
+            available,
+            disk: 0,
+        }
+    }
+
     /// The space that is kept free for stamps, repair and trim (LOG-U8): 5 % of the disk, at least 64 MiB and at most
     /// 1 GiB.
     pub fn headroom(&self) -> u64 {

@@ -19,22 +19,12 @@ pub fn takes_bytes(total_bytes: u64, available_bytes: u64, bytes: u64) -> bool {
 
 /// Returns true if only the half of the headroom is left that the log needs for itself (LOG-U8).
 pub fn has_spent_reserve(total_bytes: u64, available_bytes: u64) -> bool {
-    let space = Space {
-        total: total_bytes,
-        available: available_bytes,
-        disk: 0,
-    };
-    total_bytes > 0 && space.for_snapshots() == 0
+    total_bytes > 0 && Space::reported(total_bytes, available_bytes).for_snapshots() == 0
 }
 
 /// Returns how much must be free on a disk of this size, so that it [takes](takes_bytes) this many bytes of files.
 pub fn needed_for(total_bytes: u64, bytes: u64) -> u64 {
-    let space = Space {
-        total: total_bytes,
-        available: 0,
-        disk: 0,
-    };
-    (space.headroom() + ROOM_BYTES).saturating_add(bytes)
+    (Space::reported(total_bytes, 0).headroom() + ROOM_BYTES).saturating_add(bytes)
 }
 
 #[cfg(test)]

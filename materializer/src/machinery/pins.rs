@@ -278,11 +278,7 @@ fn filling_bytes(members: &v1::Members) -> Option<u64> {
     let is_used = |unit: &&v1::UnitRef| unit.live && unit.state() == v1::UnitState::Active;
     let used = members.units.iter().filter(is_used);
     let left = used.clone().filter_map(|unit| {
-        let space = Space {
-            total: unit.total_bytes,
-            available: unit.available_bytes,
-            disk: 0,
-        };
+        let space = Space::reported(unit.total_bytes, unit.available_bytes);
         match unit.full {
             true => Some(0),
             false => Some(space.beyond_headroom()).filter(|it| *it < space.total / FILLING_PARTS),

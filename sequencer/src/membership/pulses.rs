@@ -126,12 +126,21 @@ fn machine_of(beat: &v1::Beat) -> String {
     }
 }
 
-/// Returns everything about the space of units that affects where new files and lanes are placed, and what they accept.
-fn room_of(beat: &v1::Beat) -> Vec<(u64, [bool; 3])> {
-    let room = |space: &v1::UnitSpace| {
-        let takes_extents = takes_extents(space.total_bytes, space.available_bytes);
-        let is_spent = has_spent_reserve(space.total_bytes, space.available_bytes);
-        (space.unit_id, [space.full, takes_extents, is_spent])
+/// Everything about the space of a unit that affects where new files and lanes are placed, and what it accepts.
+#[derive(PartialEq)]
+struct Room {
+    unit_id: u64,
+    is_full: bool,
+    takes_extents: bool,
+    has_spent_reserve: bool,
+}
+
+fn room_of(beat: &v1::Beat) -> Vec<Room> {
+    let room = |space: &v1::UnitSpace| Room {
+        unit_id: space.unit_id,
+        is_full: space.full,
+        takes_extents: takes_extents(space.total_bytes, space.available_bytes),
+        has_spent_reserve: has_spent_reserve(space.total_bytes, space.available_bytes),
     };
     beat.units.iter().map(room).collect()
 }

@@ -58,11 +58,10 @@ impl Seen {
         let process = self.processes.iter().find(|it| it.address == address)?;
         let book = Book::of(process.answer.as_ref().ok()?);
         let bytes = |name| Some(book.one(name, &[])? as u64);
-        Some(Space {
-            total: bytes("dfs_node_disk_total_bytes")?,
-            available: bytes("dfs_node_disk_available_bytes")?,
-            disk: 0,
-        })
+        Some(Space::reported(
+            bytes("dfs_node_disk_total_bytes")?,
+            bytes("dfs_node_disk_available_bytes")?,
+        ))
     }
 
     pub(crate) fn last_lsn(&self) -> u64 {

@@ -63,11 +63,7 @@ fn room(placement: &v1::Placement) -> (u64, u64) {
         }
     }
     let rooms = placement.units.iter().map(|unit| {
-        let space = Space {
-            total: unit.total_bytes,
-            available: unit.available_bytes,
-            disk: 0,
-        };
+        let space = Space::reported(unit.total_bytes, unit.available_bytes);
         let sharers = sharers.get(&unit.node_id).copied().unwrap_or(1).max(1);
         // The unit has not reported the size of its disk.
         let is_unknown = unit.total_bytes == 0;

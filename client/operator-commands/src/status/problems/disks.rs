@@ -14,12 +14,7 @@ pub(crate) const FREE_OWN_SPACE: &str =
 
 /// Returns whether only the reserve is left. `status`, `doctor` and units all use this limit for a full disk.
 pub(crate) fn is_full(total: u64, available: u64) -> bool {
-    let space = Space {
-        total,
-        available,
-        disk: 0,
-    };
-    space.is_full()
+    Space::reported(total, available).is_full()
 }
 
 /// Returns whether the data directory of a process is on a full disk.

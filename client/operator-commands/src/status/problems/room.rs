@@ -165,13 +165,8 @@ fn unit_spaces(seen: &Seen) -> impl Iterator<Item = UnitSpace> {
         let left = match answer {
             Ok(answer) if answer.full => 0,
             Ok(answer) if answer.total_bytes > 0 => {
-                let (total, available) = (answer.total_bytes, answer.available_bytes);
-                let space = dfs_env::Space {
-                    total,
-                    available,
-                    disk: 0,
-                };
-                space.beyond_headroom()
+                dfs_env::Space::reported(answer.total_bytes, answer.available_bytes)
+                    .beyond_headroom()
             }
             // The unit has not reported its disk.
             _ => u64::MAX,
