@@ -20,6 +20,7 @@ pub(crate) struct Alone {
     pub(crate) overlay: Overlay,
     pub(crate) ids: Ids,
     pub(crate) settings: v1::Settings,
+    pub(crate) units: Vec<v1::UnitRef>,
     pub(crate) caller: Caller,
     pub(crate) term: u64,
     /// The number of frames of the term that have a number.
@@ -111,6 +112,7 @@ impl Alone {
                 inline_bytes_max: 4096,
                 ..v1::Settings::default()
             },
+            units: Vec::new(),
             caller: Caller::asserted("tester", 7, 8),
             term: 0,
             counted: 0,
@@ -160,6 +162,7 @@ impl Alone {
             expiry_us: self.now_ns.unsigned_abs() / 1000,
             slot: None,
             settings: &self.settings,
+            units: &self.units,
         }
     }
 

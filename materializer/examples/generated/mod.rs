@@ -176,6 +176,7 @@ pub(crate) fn context(seq: u64, settings: &v1::Settings) -> Context<'_> {
         expiry_us: 0,
         slot: Some(slot),
         settings,
+        units: &[],
     }
 }
 

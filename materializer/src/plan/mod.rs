@@ -97,6 +97,8 @@ pub struct Context<'a> {
     /// The slot whose result the record contains. `None` if no client requested the record.
     pub slot: Option<v1::SlotUse>,
     pub settings: &'a v1::Settings,
+    /// The log units as the sequencer has last listed them.
+    pub units: &'a [v1::UnitRef],
 }
 
 /// The data to append: one record, and the contents of its frame's header.

@@ -188,10 +188,12 @@ impl Stream {
         };
         let continuing = async {
             if earlier.size > 0 {
-                Box::pin(saver.begin_with(earlier)).await?;
+                let begun = Box::pin(saver.begin_with(earlier)).await;
+                begun.map_err(|it| lost_here(&saver.place, it))?;
             }
             Box::pin(self.send_rest(version, &mut saver)).await?;
-            Box::pin(complete(version, &saver, to)).await
+            let completed = Box::pin(complete(version, &saver, to)).await;
+            completed.map_err(|it| lost_here(&saver.place, it))
         };
         let continued = Box::pin(continuing).await;
         saver.fs.note_upload(continued.is_ok());
@@ -277,6 +279,14 @@ async fn merge(saver: &Saver, file: &Unnamed) -> Result<u64, Refusal> {
 fn unusable(place: &Address, why: &str) -> Refusal {
     let what = format!("cannot continue the write of {place}");
     Refusal::new(Code::Mismatch, what, why)
+}
+
+/// Bytes that the destination has lost do not hinder a new write, unlike those of the source.
+fn lost_here(place: &Address, refusal: Refusal) -> Refusal {
+    match refusal.code() {
+        Code::Lost => unusable(place, "some of its bytes are lost"),
+        _ => refusal,
+    }
 }
 
 /// Returns whether a write that begins at its first byte would fail too, or the refused request may still take effect.

@@ -1,5 +1,5 @@
 //! Checks the content that a client sends: whether it is complete, and which guards its commit needs (FOLD-S4).
-use super::Plan;
+use super::{Plan, lost};
 use crate::control::placing;
 use crate::plan::Unplanned;
 use crate::plan::draft::RecordDraft;
@@ -182,7 +182,12 @@ fn check_groups(
 ) -> Result<(), Unplanned> {
     let mut frozen = Vec::new();
     for (group, generation) in &draft.groups {
-        match plan.planning.group(*group)? {
+        let found = plan.planning.group(*group)?;
+        if let Some(why) = found.as_ref().and_then(|it| lost::of_group(plan, it)) {
+            let refusal = operation.refuse(Code::Lost, why);
+            return Err(refusal.advice("Store it again; nothing was changed").into());
+        }
+        match found {
             Some(found) if found.frozen => frozen.push(*group),
             Some(found) if found.generation == *generation => {}
             // FOLD-L9: only the primary of the cluster knows all groups at once.

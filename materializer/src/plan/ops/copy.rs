@@ -1,6 +1,6 @@
 //! Copies a file by reference. The bytes remain where they are (FOLD-B3).
 use super::content::Given;
-use super::{Plan, commit, file, path_of, stream_step};
+use super::{Plan, commit, file, lost, path_of, stream_step};
 use crate::plan::draft::RecordDraft;
 use crate::plan::{CopySource, Planned, Unplanned};
 use crate::state::copying;
@@ -55,6 +55,10 @@ pub(crate) fn plan(
             return Err(from_operation.refuse(Code::WrongKind, why).into());
         }
     };
+    // Clients make such a copy before they repair one name of a file.
+    if op.mode() != v1::CommitMode::Create {
+        lost::check_copied(plan, from_operation, &given.content.extents, given.source)?;
+    }
     let mut located = plan.locate(operation)?;
     stream_step::vacate(plan, op.mode(), &mut located, &mut draft)?;
     commit::check_target(operation, op.mode(), &located)?;

@@ -1,6 +1,6 @@
 //! Copies a range of a file into a file by reference (FOLD-W8).
 use super::ranges::{File, Piece, Pieces};
-use super::{Plan, path_of};
+use super::{Plan, lost, path_of};
 use crate::plan::draft::RecordDraft;
 use crate::plan::{Planned, Unplanned};
 use crate::state::content::{self, EXTENTS_PER_RECORD, Wanted};
@@ -28,6 +28,7 @@ pub(crate) fn plan(plan: &mut Plan<'_>, op: &v1::CopyRange) -> Result<Planned, U
     let (mut draft, mut pieces) = (RecordDraft::default(), Pieces::for_file(&to.entry));
     if !range.is_empty() {
         let (offset, content) = (op.to_offset, first_of(plan, &from, range)?);
+        lost::check_copied(plan, from_operation, &content.extents, None)?;
         draft.done.entries = content.size;
         pieces.add(plan, operation, Piece { offset, content })?;
     }

@@ -15,6 +15,7 @@ pub(super) mod earlier_versions;
 mod exchange;
 mod hold;
 mod link;
+mod lost;
 mod make_directory;
 mod make_special;
 mod make_symlink;

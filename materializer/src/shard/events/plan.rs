@@ -102,6 +102,7 @@ impl<A> Shard<A> {
         let context = Context {
             now_ns: i64::try_from(time_us(self.clocks, request) * 1000).unwrap_or(i64::MAX),
             expiry_us: time_of_locks(self.clocks, self.external.expiry.by_clocks_us),
+            units: &self.external.members.units,
             ..context(op, primary, &self.control.settings)
         };
         let (is_asked_only, is_awaited) = (slot.is_none(), !op.waiters.is_empty());
@@ -205,6 +206,7 @@ fn context<'a, A>(op: &'a Op<A>, primary: &Primary, settings: &'a v1::Settings) 
         expiry_us: 0,
         slot: op.work.slot(),
         settings,
+        units: &[],
     }
 }
 

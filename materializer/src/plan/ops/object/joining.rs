@@ -7,8 +7,9 @@ use crate::objects::names::{self, Area};
 use crate::objects::{Spot, Version, info_of};
 use crate::plan::Unplanned;
 use crate::plan::ops::splice::{self, Change, EXTENTS_PER_FILE};
-use crate::plan::ops::{copy, place};
+use crate::plan::ops::{copy, lost, place};
 use crate::state::content::{self, Wanted, is_in_extents, patches};
+use crate::state::copying;
 use bytes::Bytes;
 use dfs_wire::contents::extents_in;
 use dfs_wire::crc32c::combine;
@@ -61,6 +62,9 @@ pub(super) fn join(edit: &mut Edit<'_, '_>, from: &v1::UploadedParts) -> Result<
         }
         whole.into()
     };
+    for (spot, part) in parts.spots.iter().zip(&from.parts) {
+        check_not_lost(edit, spot, part.number)?;
+    }
     (given.content.size, given.content.crc32c) = (parts.size, parts.crc32c);
     edit.remove_version(&upload)?;
     Ok(Found::Content(given))
@@ -110,6 +114,18 @@ fn find_parts(
     }
     parts.fingerprint = format!("{:032x}", hash.digest128());
     Ok(parts)
+}
+
+/// The code is not LOST, because clients of S3 would only repeat the request.
+fn check_not_lost(edit: &Edit<'_, '_>, part: &Spot, number: u32) -> Result<(), Unplanned> {
+    let entry = part.entry();
+    let last = entry.content.as_ref().map_or(&[][..], |it| &it.extents);
+    let rows = (entry.chunked_extents > 0).then(|| copying::source(edit.bucket.tree(), entry, 0));
+    let Some(why) = lost::among_stored(edit.plan, last, rows)? else {
+        return Ok(());
+    };
+    let why = format!("part {number} must be uploaded again: {why}");
+    Err(edit.refuse(Code::Invalid, why))
 }
 
 /// Finds the file in which earlier steps have collected the first extents of exactly these parts.

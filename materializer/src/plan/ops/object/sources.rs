@@ -6,7 +6,7 @@ use crate::objects::names::KeyPath;
 use crate::permit::{Rights, Who};
 use crate::plan::Unplanned;
 use crate::plan::ops::content::{self, Given};
-use crate::plan::ops::copy;
+use crate::plan::ops::{copy, lost};
 use crate::state::walk::Operation;
 use dfs_wire::objects::{self, KEY_BYTES_MAX};
 use dfs_wire::v1::put_object::Source;
@@ -61,5 +61,7 @@ fn copied(edit: &Edit<'_, '_>, from: &v1::CopiedObject) -> Result<Given, Unplann
         let why = "it no longer has this ETag";
         return Err(operation.refuse(Code::NotFound, why).into());
     }
-    copy::what_stands(edit.plan, directory.tree, found.spot.entry())
+    let given = copy::what_stands(edit.plan, directory.tree, found.spot.entry())?;
+    lost::check_copied(edit.plan, operation, &given.content.extents, given.source)?;
+    Ok(given)
 }
