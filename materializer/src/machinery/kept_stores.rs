@@ -25,13 +25,10 @@ const PROBE: &str = "probe";
 /// Moves the store at `view` to `aside`, or deletes it if an older store has to be kept. Blocks on the disk.
 pub(crate) fn set_aside(dir: &Path, view: &Path, aside: &str) -> std::io::Result<PathBuf> {
     let to = dir.join(aside);
-    // If the disk does not answer, nothing is deleted.
-    let has = |mark: &str| view.join(mark).try_exists();
-    let was_whole = has(WHOLE).unwrap_or(true) || !has(BEGUN).unwrap_or(false);
     let has_older = [SUSPECT_DIR, BROKEN_DIR]
         .iter()
         .any(|at| dir.join(at).exists());
-    if has_older && !was_whole {
+    if has_older && !was_whole(view) {
         tracing::warn!(path = %view.display(), "deleting a store that never caught up; an older one is kept");
         delete(view)?;
         return Ok(to);
@@ -42,6 +39,12 @@ pub(crate) fn set_aside(dir: &Path, view: &Path, aside: &str) -> std::io::Result
         _ => File::open(dir)?.sync_all()?,
     }
     Ok(to)
+}
+
+/// If the disk does not answer, the store counts as whole, so that it is not deleted.
+fn was_whole(view: &Path) -> bool {
+    let has = |mark: &str| view.join(mark).try_exists();
+    has(WHOLE).unwrap_or(true) || !has(BEGUN).unwrap_or(false)
 }
 
 /// Marks a new store.
@@ -90,10 +93,10 @@ pub(crate) fn disk_serves(dir: &Path) -> bool {
     written().is_ok()
 }
 
-/// Returns the broken store that is still kept, if there is one.
+/// Returns the broken store that is still kept, unless it has never caught up.
 pub(crate) fn kept(dir: &Path) -> Option<PathBuf> {
     let broken = dir.join(BROKEN_DIR);
-    broken.exists().then_some(broken)
+    (broken.exists() && was_whole(&broken)).then_some(broken)
 }
 
 fn remove(dir: &Path, name: &str) -> std::io::Result<()> {

@@ -8,6 +8,7 @@ use dfs_wire::{Code, Refusal, v1};
 use super::config::TURN;
 use super::hub::RoleHub;
 use super::open::view_failed;
+use super::other_history::foreign_store;
 use super::refold::halted;
 use super::snapshots::load;
 use crate::fold::{FoldFrame, Folder};
@@ -28,7 +29,7 @@ pub(super) async fn check_store(
     };
     match origin.is_continued_by(&load::history(hub).await?.renewals) {
         true => load::empty(hub, view).await,
-        false => Err(of_another_cluster()),
+        false => Err(of_another_cluster(hub)),
     }
 }
 
@@ -44,7 +45,7 @@ pub(super) async fn start(
     };
     let history = load::history(hub).await?;
     if !origin.is_continued_by(&history.renewals) {
-        return Err(of_another_cluster());
+        return Err(of_another_cluster(hub));
     }
     let row = history.snapshots.iter().find(|row| row.lsn == origin.lsn);
     let Some(row) = row else {
@@ -94,9 +95,8 @@ async fn foreign(
     }))
 }
 
-fn of_another_cluster() -> Refusal {
-    let why = "it belongs to another cluster";
-    Refusal::new(Code::Mismatch, "the materializer's store", why)
+fn of_another_cluster(hub: &RoleHub) -> Refusal {
+    foreign_store(hub, "it belongs to another cluster")
 }
 
 /// Returns the frames from `next_lsn` on. Appends the first record if there are none.

@@ -40,6 +40,7 @@
 //! - `trim_pins.rs`: keeps the log for range pins, and from the floor on
 //! - `archives.rs`: serves the archivers of the process, and shows their reports
 //! - `promoted_log.rs`: replaces a state that was folded before the log was promoted
+//! - `other_history.rs`: refuses a store that a copy of the cluster has folded
 //! - `lineage.rs`: writes the first record of a restored cluster, and knows the lineage of the log
 //! - `formats.rs`: describes the formats of records for people
 //!
@@ -96,6 +97,7 @@ mod merging;
 mod metrics;
 mod notes;
 mod open;
+mod other_history;
 mod own_extents;
 mod own_part;
 mod peers;

@@ -55,7 +55,10 @@ async fn digest_at(hub: &Arc<RoleHub>, lsn: u64) -> Result<(u64, u64), Refusal> 
             );
             Err(Refusal::new(
                 Code::Corrupt,
-                format!("the state at LSN {lsn}"),
+                format!(
+                    "the state of materializer/{} at LSN {lsn}",
+                    hub.owner.node_id
+                ),
                 why,
             ))
         }

@@ -22,6 +22,7 @@ use super::lanes::Lanes;
 use super::leased;
 use super::metrics::CommittedBatch;
 use super::open::view_failed;
+use super::other_history;
 use super::own_part::sets_slices;
 use super::promoted_log;
 use super::refold::halted;
@@ -58,6 +59,7 @@ pub(crate) struct ShardLoop {
     actions: Vec<Action<Requester>>,
     /// FOLD-X4b: whether the shard has given up its state because it is wrong.
     pub(super) gave_up: bool,
+    is_history_checked: bool,
     pub(super) starts_over: Option<Refusal>,
 }
 
@@ -124,6 +126,7 @@ impl ShardLoop {
             frames: Vec::new(),
             actions: Vec::new(),
             gave_up: false,
+            is_history_checked: false,
             starts_over: None,
             hub,
         };
@@ -187,6 +190,9 @@ impl ShardLoop {
                 }
                 Err(refusal) => return Err(refusal),
             };
+            if !std::mem::replace(&mut self.is_history_checked, true) {
+                Box::pin(other_history::check(&self.hub, self.folder.snapshot())).await?;
+            }
             let everything = Follow {
                 tags: Vec::new(),
                 own: true,

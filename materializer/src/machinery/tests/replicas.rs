@@ -220,6 +220,28 @@ fn a_store_that_was_kept_goes_on_and_one_that_was_lost_is_folded_again() {
 }
 
 #[test]
+fn the_store_of_a_copy_of_the_cluster_is_refused() {
+    SimWorld::run(46, |world| async move {
+        let mut copy = Cluster::new(&world);
+        let view: Arc<dyn View> = Arc::new(MemoryView::new());
+        let node = copy.start_with(1, view.clone()).await;
+        node.is("primary").await;
+        node.role.stop().await;
+        let mut original = Cluster::on(&world, MemoryLog::new(world.node("another log")));
+        let first = original.start(1).await;
+        first.is("primary").await;
+        let mut client = first.client().await;
+        client.open_session(7).await;
+        client.busy(&world, 1, 20).await;
+        let refusal = original.start_with(2, view).await.role.failed().await;
+        assert!(
+            refusal.get().why.ends_with("a copy of this cluster"),
+            "{refusal}"
+        );
+    });
+}
+
+#[test]
 fn a_log_that_went_back_stops_the_role() {
     SimWorld::run(45, |world| async move {
         let mut cluster = Cluster::new(&world);

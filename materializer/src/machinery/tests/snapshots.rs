@@ -30,7 +30,7 @@ impl Client {
     }
 
     /// Does what a few clients may do: makes, replaces, moves and removes files.
-    async fn busy(&mut self, world: &SimWorld, first_seq: u64, count: u64) {
+    pub(super) async fn busy(&mut self, world: &SimWorld, first_seq: u64, count: u64) {
         for seq in first_seq..first_seq + count {
             let name = format!("f{}", world.below(20));
             let op = match world.below(4) {
