@@ -132,7 +132,22 @@ pub fn compare(
     right: Side,
     options: CompareOptions,
 ) -> BoxStream<'static, Result<Pair, Refusal>> {
-    let pairs = pairs(env, left, right, options, None);
+    finished(pairs(env, left, right, options, Target::Right))
+}
+
+/// Does the same if the left side is to become like the right one, so its lost files count as different.
+pub fn compare_target_first(
+    env: &Env,
+    target: Side,
+    source: Side,
+    options: CompareOptions,
+) -> BoxStream<'static, Result<Pair, Refusal>> {
+    finished(pairs(env, target, source, options, Target::Left))
+}
+
+fn finished(
+    pairs: BoxStream<'static, Result<Pair, Refusal>>,
+) -> BoxStream<'static, Result<Pair, Refusal>> {
     let is_finished = |pair: &Pair| {
         let right = pair.right.as_ref();
         right.is_none_or(|node| node.unfinished.is_none())
@@ -151,8 +166,22 @@ pub(crate) fn compare_for_sync(
     options: CompareOptions,
     opened: Arc<Opened>,
 ) -> BoxStream<'static, Result<Pair, Refusal>> {
-    let pairs = pairs(env, left.clone(), right.clone(), options, Some(opened));
+    let pairs = pairs(
+        env,
+        left.clone(),
+        right.clone(),
+        options,
+        Target::OfSync(opened),
+    );
     confirm_by_bytes(pairs, left, right)
+}
+
+/// The side whose lost files differ from all others. A source that has lost contents cannot mend anything.
+enum Target {
+    Left,
+    Right,
+    /// The right one, which a sync is changing.
+    OfSync(Arc<Opened>),
 }
 
 fn pairs(
@@ -160,8 +189,13 @@ fn pairs(
     left: Side,
     right: Side,
     options: CompareOptions,
-    opened: Option<Arc<Opened>>,
+    target: Target,
 ) -> BoxStream<'static, Result<Pair, Refusal>> {
+    let is_lost_at_left = matches!(target, Target::Left);
+    let opened = match target {
+        Target::OfSync(opened) => Some(opened),
+        Target::Left | Target::Right => None,
+    };
     let is_target = opened.is_some();
     let merge = Merge {
         ahead: Default::default(),
@@ -175,6 +209,7 @@ fn pairs(
             sides: (left, right),
             options,
             is_target,
+            is_lost_at_left,
             lost: Lost::default(),
         },
     };
@@ -230,7 +265,8 @@ struct Terms {
     options: CompareOptions,
     /// The right side is made like the left: a file that cannot be read there is replaced.
     is_target: bool,
-    /// At the right. A source that has lost contents cannot mend anything.
+    /// The side that `lost` is about.
+    is_lost_at_left: bool,
     lost: Lost,
 }
 
@@ -295,10 +331,13 @@ impl Terms {
         };
         // A file that was not read does not count as equal, nor does one that cannot be read again.
         changes.content |= !is_read;
-        if let (Some(_), Some(right)) = (&left, &right)
+        if let (Some(left), Some(right)) = (&left, &right)
             && !changes.content
         {
-            changes.content = self.is_lost(right).await?;
+            changes.content = match self.is_lost_at_left {
+                true => self.is_lost(&self.sides.0, left).await?,
+                false => self.is_lost(&self.sides.1, right).await?,
+            };
         }
         let path = left
             .as_ref()
@@ -312,14 +351,14 @@ impl Terms {
         })
     }
 
-    async fn is_lost(&self, right: &Node) -> Result<bool, Refusal> {
-        match &self.sides.1 {
-            Side::Remote(fs, at, _) if right.kind == Kind::File && right.size > 0 => {
+    async fn is_lost(&self, side: &Side, node: &Node) -> Result<bool, Refusal> {
+        match side {
+            Side::Remote(fs, at, _) if node.kind == Kind::File && node.size > 0 => {
                 if self.lost.ask(fs).await.is_empty() {
                     return Ok(false);
                 }
-                let when = When::Lsn(right.seen_lsn);
-                let at = fs.address_below(at, &right.path, when).await?;
+                let when = When::Lsn(node.seen_lsn);
+                let at = fs.address_below(at, &node.path, when).await?;
                 self.lost.has(fs, &at, when).await
             }
             Side::Remote(..) | Side::Local(_) => Ok(false),

@@ -353,7 +353,17 @@ fn files_that_are_lost_are_named_by_the_advice() {
     let originals = host.system.path("originals");
     std::fs::create_dir(&originals).expect("made");
     std::fs::hard_link(&file, originals.join("gone")).expect("linked");
+    let foreseen = host.system.run(["sync", "--dry-run", "originals", "/two"]);
+    assert!(String::from_utf8_lossy(&foreseen.stdout).contains("gone (content"));
+    let copied = host.system.run(["cp", "/two/gone", "/one/gone"]).stderr;
+    assert!(
+        copied.contains(&format!("were lost with {unit}")),
+        "{copied}"
+    );
+    // A second name keeps the old version, which the repair copies first.
+    host.system.ok(["ln", "/two/gone", "/second"]);
     host.system.ok(["sync", "originals", "/two"]);
+    host.system.ok(["rm", "/second"]);
     assert_eq!(host.system.ok(["cat", "/two/gone"]).len(), bytes.len());
     host.system.ok(["fsck"]);
 }
