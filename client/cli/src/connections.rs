@@ -118,7 +118,7 @@ impl Connections {
     }
 
     /// Chooses in this order: options, environment, profile, default.
-    fn profile(&self, name: Option<&str>) -> Outcome<Profile> {
+    pub(crate) fn profile(&self, name: Option<&str>) -> Outcome<Profile> {
         if !self.options.sequencers.is_empty() {
             return Ok(Profile {
                 sequencers: self.options.sequencers.clone(),

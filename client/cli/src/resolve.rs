@@ -114,6 +114,24 @@ impl Call {
         cluster.inspect_err(|_| self.note_no_profile(&typed, branch))
     }
 
+    /// Gives the connector of an address the key or token that its profile has now, if that belongs to this user.
+    pub async fn sign_in_again(
+        &self,
+        argument: &OsStr,
+        user: &str,
+        connector: &dfs_rpc::connector::NodeConnector,
+    ) -> Outcome {
+        let (name, _) = self.prefixes_of(&parse(argument)?)?;
+        let profile = self.connections.profile(name.as_deref())?;
+        let trial = crate::remote::connector(&self.env, &profile)?;
+        if let Some(credentials) = profile.credentials()?
+            && trial.identified().await?.name == user
+        {
+            connector.sign_in(credentials);
+        }
+        Ok(())
+    }
+
     /// Returns the local files that [`Call::cluster_with`] looks for. They need not exist.
     pub fn files_for(&self, argument: &OsStr) -> Outcome<Vec<PathBuf>> {
         let typed = parse(argument)?;

@@ -30,6 +30,7 @@ import sys
 import termios
 import threading
 import time
+import tomllib
 import traceback
 import urllib.request
 
@@ -1608,6 +1609,34 @@ def trusted_machine(a, _):
         os.kill(state_of(own)["process"], signal.SIGKILL)
         until(lambda: not state_of(own)["is_serving"])
     return umount(own)
+
+
+@promise
+def new_key(a, _):
+    """If the key of a mount has ended, `mount --replace` stores its unsaved bytes with the new key in its profile."""
+    def sign_in():
+        key = json.loads(dfsctl("key", "create", "renewer", "-o", "json"))
+        secret.write_text(key["secret_key"])
+        dfsctl("profile", "add", "renewer", *own_profile["sequencers"], "--ca", own_profile["tls"]["ca"], "--access-key", key["access_key"], "--secret-key-file", secret)
+        return key["access_key"]
+
+    # An earlier check may have done this.
+    subprocess.run([sys.argv[1], "security", "on"], capture_output=True, check=False)
+    dfsctl("user", "add", "renewer", "--role", "administer")
+    own_profile, secret = tomllib.loads(pathlib.Path(os.environ["DFSCTL_CONFIG"]).read_text())["profiles"]["dev"], pathlib.Path("secret")
+    ended = sign_in()
+    own, _ = mount("renewer", f"renewer:/{a.name}")
+    if can_restart(own):
+        file = os.open(own / "file", os.O_WRONLY | os.O_CREAT)
+        os.write(file, b"before, ")
+        dfsctl("key", "delete", ended, "-y")
+        until(lambda: state_of(own).get("denied"))
+        os.write(file, b"after")
+        sign_in()
+        dfsctl("mount", "--replace", own)
+        os.close(file)
+        assert dfsctl("cat", f"/{a.name}/file") == "before, after"
+    umount(own)
 
 
 def check_all(a, b):

@@ -42,7 +42,7 @@ struct Target {
     shares_locks: bool,
 }
 
-fn address_of(args: &Args) -> OsString {
+pub(super) fn address_of(args: &Args) -> OsString {
     args.address.clone().unwrap_or_else(|| "/".into())
 }
 

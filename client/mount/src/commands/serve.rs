@@ -15,7 +15,7 @@ use tokio::net::TcpListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::mount::{Args, KernelOption, cannot_mount};
-use super::prepare::{Prepared, prepare};
+use super::prepare::{Prepared, address_of, prepare};
 use crate::fuse::{Device, Kernel};
 use crate::keeper::records::{End, Newest, Origin, Record};
 use crate::mount::Mount;
@@ -28,6 +28,7 @@ use crate::{accounts, background, grants, metrics, report};
 const WITHOUT_LIMIT: Duration = Duration::from_secs(365 * 24 * 3600);
 /// A process that is being replaced has this long to store its unsaved bytes, while writers wait.
 const LEAVES_WITHIN: Duration = Duration::from_secs(10);
+const SIGNS_IN_WITHIN: Duration = Duration::from_secs(3);
 /// A session that is not closed in this time ends with its lease.
 const CLOSES_WITHIN: Duration = Duration::from_secs(3);
 const BIND_AGAIN_AFTER: Duration = Duration::from_secs(1);
@@ -77,6 +78,12 @@ async fn serve(call: &Call, args: &Args, inherited: Inherited) -> Outcome {
     let prepared = Box::pin(prepare(call, args, Some(&inherited.origin))).await?;
     let _ = std::env::set_current_dir("/"); // otherwise it only keeps a directory busy
     let (config, directory) = (kernel_config(args, &prepared), prepared.directory.clone());
+    let (connector, user) = (prepared.cluster.connector.clone(), prepared.user.clone());
+    let sign_in = async || {
+        let (address, name) = (address_of(args), user.as_ref().map_or("", |it| &it.name));
+        let signed_in = Box::pin(call.sign_in_again(&address, name, &connector));
+        let _ = call.env.timeout(SIGNS_IN_WITHIN, signed_in).await; // the store shows a failure
+    };
     let mount = Box::pin(start(call, args, prepared, &inherited)).await?;
     drop(inherited.notes);
     let terminate = signal(SignalKind::terminate()).map_err(failed)?;
@@ -90,7 +97,7 @@ async fn serve(call: &Call, args: &Args, inherited: Inherited) -> Outcome {
         biased;
         never = Box::pin(report::run(call, &mount, &directory)) => match never {},
         served = call.env.blocking(move || session.run()) => served,
-        never = Box::pin(leave_at_signal(&mount, terminate)) => match never {},
+        never = Box::pin(leave_at_signal(&mount, terminate, sign_in)) => match never {},
     };
     if let Err(error) = served {
         tracing::error!(%error, "the requests of the kernel cannot be read");
@@ -104,9 +111,17 @@ async fn serve(call: &Call, args: &Args, inherited: Inherited) -> Outcome {
 }
 
 /// Ends the process without losing bytes. The next one answers the calls that still run, as after a kill.
-async fn leave_at_signal(mount: &Arc<Mount>, mut terminate: Signal) -> Infallible {
+async fn leave_at_signal(
+    mount: &Arc<Mount>,
+    mut terminate: Signal,
+    sign_in: impl AsyncFn(),
+) -> Infallible {
     loop {
         terminate.recv().await;
+        // The credentials may have expired, and then only the new ones in the profile can store the bytes.
+        if mount.with(|state| state.denied.is_some() && state.unsaved_bytes > 0) {
+            sign_in().await;
+        }
         mount.with(|state| state.is_leaving = true);
         // A store must not be dropped halfway, so it has its own task.
         let own = mount.clone();
