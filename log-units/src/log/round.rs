@@ -147,6 +147,7 @@ impl Rounds {
                 .map_err(|e| format!("write the log: {e}"))?;
         }
         if round.frames.is_empty() && round.notes.is_empty() {
+            self.pause_until = None; // it has passed, and would wake the writer again and again
             return Ok(None);
         }
         self.trace_sync(&mut round);
