@@ -1,12 +1,14 @@
 //! `dfsctl verify digest`: shows a digest of everything that a replica has folded. `verify/slices.rs` has the other subcommand.
 mod slices;
 
+use crate::status::gather::gather;
+use crate::status::problems::digests;
 use clap::Subcommand;
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::moment::Moment;
-use dfs_fs::{Digest, Fs};
+use dfs_fs::{Digest, Fs, v1};
 use serde_json::json;
 
 #[derive(Subcommand, Debug)]
@@ -15,7 +17,8 @@ pub enum Args {
     #[command(
         after_help = "The digest is a checksum of all changes up to an LSN, so replicas have the same one there. \
         To compare the files of two trees, use dfsctl diff. \
-        The exit code is 13 if the state differs from what the log says. Computing a large state again needs a longer --timeout.
+        --refold compares one materializer with the log, and all others that are at the same LSN. \
+        The exit code is 13 if a state differs from what the log says. Computing a large state again needs a longer --timeout.
 
 Examples:
   dfsctl verify digest                 digest and LSN of the current state
@@ -51,11 +54,19 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
 }
 
 async fn digest(call: &Call, refold: bool) -> Outcome {
-    let fs = call.connections.cluster().await?.fs;
-    let at = lsn(call, &fs).await?;
+    let cluster = call.connections.cluster().await?;
+    let fs = &cluster.fs;
+    let at = lsn(call, fs).await?;
     let digest = fs.digest(at).await?;
     if refold && !digest.refolded {
-        compare(digest, fs.digest(Some(digest.lsn)).await?)?;
+        // The others are asked first, because they are then most likely at the same LSN.
+        let seen = Box::pin(gather(&call.env, &cluster.connector)).await;
+        let refolded = fs.digest(Some(digest.lsn)).await?;
+        compare_all(
+            &seen.map(|it| digests::current(&it)).unwrap_or_default(),
+            refolded,
+        )?;
+        compare(digest, refolded)?;
     }
     let Digest {
         lsn,
@@ -82,15 +93,58 @@ async fn lsn(call: &Call, fs: &Fs) -> Outcome<Option<u64>> {
     })
 }
 
+/// Names the materializers that have another state at the same LSN.
+fn compare_all(current: &[v1::DigestTold], refolded: Digest) -> Outcome {
+    let is_wrong = |it: &&v1::DigestTold| it.lsn == refolded.lsn && it.digest != refolded.digest;
+    let wrong = current.iter().filter(is_wrong);
+    let wrong = wrong.map(|it| format!("materializer/{} has {:016x}", it.node_id, it.digest));
+    match Vec::from_iter(wrong).join(", ") {
+        none if none.is_empty() => Ok(()),
+        listed => Err(differ(refolded.lsn, &listed, refolded)),
+    }
+}
+
 fn compare(served: Digest, refolded: Digest) -> Outcome {
     if (served.lsn, served.digest) == (refolded.lsn, refolded.digest) {
         return Ok(());
     }
-    let what = format!("the digests at lsn {} differ", served.lsn);
+    let found = format!("the current state has {:016x}", served.digest);
+    Err(differ(served.lsn, &found, refolded))
+}
+
+fn differ(lsn: u64, found: &str, refolded: Digest) -> Failure {
+    let what = format!("the digests at lsn {lsn} differ");
     let why = format!(
-        "the current state has {:016x}, but the log gives {:016x} at lsn {}",
-        served.digest, refolded.digest, refolded.lsn
+        "{found}, but the log gives {:016x} at lsn {}",
+        refolded.digest, refolded.lsn
     );
     let advice = "Keep all data directories and report this: a materializer has a state that differs from the log";
-    Err(Failure::new(Exit::Violation, what, why, advice))
+    Failure::new(Exit::Violation, what, why, advice)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_materializer_with_another_digest_at_the_same_lsn_is_named() {
+        let told = |node_id, lsn, digest| v1::DigestTold {
+            node_id,
+            lsn,
+            digest,
+            ..Default::default()
+        };
+        let refolded = Digest {
+            lsn: 9,
+            digest: 1,
+            refolded: true,
+        };
+        let current = [told(1, 9, 1), told(2, 8, 7), told(3, 9, 2)];
+        assert!(compare_all(&current[..2], refolded).is_ok());
+        let why = compare_all(&current, refolded).unwrap_err().why;
+        assert!(
+            why.starts_with("materializer/3 has 0000000000000002, but"),
+            "{why}"
+        );
+    }
 }

@@ -28,6 +28,16 @@ const MEMORY_BAD: f64 = 0.03;
 pub(super) fn findings(reply: &ProcessAnswer, more_space: &str) -> Vec<Finding> {
     let answer = match &reply.answer {
         Ok(answer) => answer,
+        Err(refusal) if dfs_rpc::tls::is_of_certificate(refusal) => {
+            let (seen, act) = (refusal.to_string(), refusal.get().advice.clone());
+            return vec![Finding::new(
+                "reach",
+                &reply.address,
+                Verdict::Bad,
+                seen,
+                act,
+            )];
+        }
         Err(refusal) => {
             let act = format!(
                 "start its process at {} again, or allow connections to its port",

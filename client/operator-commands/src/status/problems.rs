@@ -2,6 +2,7 @@
 //!
 //! - `awaited.rs`: repairs that wait for a removed unit
 //! - `clocks.rs`: processes with wrong clocks
+//! - `digests.rs`: materializers whose states differ
 //! - `disks.rs`: full disks of sequencers
 //! - `extents.rs`: extents that units lack; `groups.rs`: extents with too few copies
 //! - `keys.rs`: lost key files of running processes
@@ -18,6 +19,7 @@
 mod awaited;
 mod backups;
 pub(crate) mod clocks;
+pub(crate) mod digests;
 pub(crate) mod disks;
 mod extents;
 pub(crate) mod groups;
@@ -33,9 +35,9 @@ pub(crate) mod slices;
 mod starting;
 
 use super::gather::is_replaced;
-use super::slices::{Divided, Slices};
 use super::{Seen, drains};
 use dfs_cli::figures;
+use dfs_rpc::tls::is_of_certificate;
 use dfs_wire::roles::RoleName;
 use dfs_wire::{Code, Refusal, v1};
 use removal::{Irreplaceable, irreplaceable};
@@ -143,6 +145,12 @@ fn unit_again(seen: &Seen, unit: &v1::UnitRef) -> String {
     }
 }
 
+/// A restart does not help a process whose certificate is not accepted.
+fn refused_certificate<T>(name: &str, answer: &Result<T, Refusal>) -> Option<Problem> {
+    let refusal = answer.as_ref().err().filter(|it| is_of_certificate(it))?;
+    Some(Problem::of(format!("{name} is not trusted: {refusal}")).act(&refusal.get().advice))
+}
+
 fn units(seen: &Seen) -> Vec<Problem> {
     let mut found = Vec::new();
     for (unit, answer) in &seen.status.units {
@@ -157,6 +165,10 @@ fn units(seen: &Seen) -> Vec<Problem> {
         }
         if is_opening(answer) {
             found.push(Problem::of(format!("unit {id} is opening its data")));
+            continue;
+        }
+        if let Some(problem) = refused_certificate(&format!("unit {id}"), answer) {
+            found.push(problem);
             continue;
         }
         match answer {
@@ -501,7 +513,7 @@ fn materializers(seen: &Seen, is_written: bool) -> Vec<Problem> {
             .filter(|(member, _)| !sequencers::is_stray(seen, member.node_id))
             .filter_map(|(member, answer)| unwell(seen, member, answer)),
     );
-    found.extend(differing_replicas(seen));
+    found.extend(digests::differing_replicas(seen));
     found.extend(room::full_stores(seen));
     found
 }
@@ -584,6 +596,9 @@ fn unwell(
     reply: &Result<v1::MaterializerStatusAnswer, Refusal>,
 ) -> Option<Problem> {
     let id = member.node_id;
+    if let Some(problem) = refused_certificate(&format!("the materializer of node {id}"), reply) {
+        return Some(problem);
+    }
     let replace = replace(seen, id);
     let (what, act) = match reply {
         Err(refusal) if is_replaced(reply) => {
@@ -652,35 +667,4 @@ fn replace(seen: &Seen, id: u64) -> String {
              the tree again; first do what is advised for that problem"
         ),
     }
-}
-
-/// FOLD-X4b: compares the latest digests that replicas reported for the same LSN.
-fn differing_replicas(seen: &Seen) -> Option<Problem> {
-    let answers = seen.status.materializers.iter();
-    let answers = answers.filter_map(|(_, answer)| answer.as_ref().ok());
-    let newest = answers.max_by_key(|answer| answer.applied_lsn)?;
-    let digests = &newest.digests_told;
-    let differs = |one: &v1::DigestTold| {
-        digests
-            .iter()
-            .any(|other| other.lsn == one.lsn && other.digest != one.digest)
-    };
-    let listed: Vec<String> = digests
-        .iter()
-        .filter(|one| differs(one))
-        .map(|one| format!("node {} {:016x}", one.node_id, one.digest))
-        .collect();
-    let lsn = digests.iter().find(|one| differs(one))?.lsn;
-    let what = format!(
-        "replicas folded LSN {lsn} to different digests: {}",
-        listed.join(", ")
-    );
-    // FOLD-D8: a second fold of only some slices can repeat the wrong digest.
-    let act = match Slices::of(seen, Divided::Entries) {
-        Some(_) => {
-            "if this remains, compute all stores again: see \"If digests differ\" in deploy/docs/slices.md"
-        }
-        None => "find out which one is right: dfsctl verify digest --refold",
-    };
-    Some(Problem::of(what).act(act))
 }

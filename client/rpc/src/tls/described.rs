@@ -26,6 +26,13 @@ pub(super) fn fingerprint_of_pem(pem: &str) -> Vec<u8> {
     first.map(|der| fingerprint(&der)).unwrap_or_default()
 }
 
+/// Returns when the first of the certificates in a file expires, in µs. An intermediate CA may end before its holder.
+pub fn end_of_chain(pem: &str) -> Option<u64> {
+    let chain = CertificateDer::pem_slice_iter(pem.as_bytes()).flatten();
+    let ends = chain.filter_map(|der| Some(Described::of(&der)?.expires_us));
+    ends.min()
+}
+
 fn micros(time: ASN1Time) -> u64 {
     u64::try_from(time.timestamp()).unwrap_or(0) * 1_000_000
 }

@@ -18,6 +18,13 @@ use tokio_rustls::TlsConnector;
 use tonic::codegen::Service;
 use tonic::transport::{Channel, Endpoint, Uri};
 
+const CERTIFICATE_OF: &str = "the certificate of ";
+
+/// Returns whether a process was not trusted because of its certificate.
+pub fn is_of_certificate(refusal: &Refusal) -> bool {
+    refusal.code() == Code::Mismatch && refusal.get().what.starts_with(CERTIFICATE_OF)
+}
+
 pub(crate) struct Dialled {
     pub(crate) channel: Channel,
     /// Never changes, even if tonic opens the socket again.
@@ -136,7 +143,7 @@ impl Target {
         match inner.and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
             Some(rustls::Error::InvalidMessage(_)) => None,
             Some(error @ rustls::Error::InvalidCertificate(_)) => {
-                let what = format!("the certificate of {}", self.address);
+                let what = format!("{CERTIFICATE_OF}{}", self.address);
                 Some(refused(Code::Mismatch, what, error))
             }
             _ => Some(self.unavailable(format!("the TLS handshake has failed: {error}"))),

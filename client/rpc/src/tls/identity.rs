@@ -320,6 +320,18 @@ mod tests {
     }
 
     #[test]
+    fn a_chain_ends_with_the_certificate_that_expires_first() {
+        let until = |day| {
+            let key = rcgen::KeyPair::generate().unwrap();
+            let mut params = rcgen::CertificateParams::default();
+            params.not_after = rcgen::date_time_ymd(1970, 1, day);
+            params.self_signed(&key).unwrap().pem()
+        };
+        let chain = [until(5), until(3), until(4)].concat();
+        assert_eq!(crate::tls::end_of_chain(&chain), Some(2 * DAY_US));
+    }
+
+    #[test]
     fn a_common_name_alone_names_a_user_of_an_external_ca() {
         let key = rcgen::KeyPair::generate().unwrap();
         let mut params = rcgen::CertificateParams::default();

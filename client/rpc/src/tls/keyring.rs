@@ -113,7 +113,8 @@ impl Keyring {
         };
         if let Some(own) = Described::of_pem(&held.own) {
             state.renews_us = if is_external { 0 } else { own.renews_us() };
-            (state.serial, state.expires_us) = (own.serial, own.expires_us);
+            state.expires_us = super::end_of_chain(&held.own).unwrap_or(own.expires_us);
+            state.serial = own.serial;
         }
         state
     }

@@ -46,7 +46,8 @@ pub(super) fn refused(code: Code, what: impl Into<String>, error: &Error) -> Ref
         ),
         Error::InvalidCertificate(Why::Expired | Why::ExpiredContext { .. }) => (
             "it has expired".to_owned(),
-            "Get a new one: dfsctl cert issue USER for a user, dfsctl node add for a process",
+            "Get a new one: dfsctl cert issue USER for a user, dfsctl node add for a process. \
+             With an external CA, replace its file instead, and check the intermediate CAs in it",
         ),
         Error::InvalidCertificate(Why::NotValidYet | Why::NotValidYetContext { .. }) => (
             "it is not valid yet".to_owned(),

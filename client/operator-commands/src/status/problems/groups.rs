@@ -250,7 +250,7 @@ fn back_or_again(seen: &Seen, units: &[u64]) -> String {
     format!(
         "if the directory of one of them still exists, start its process with it, and then dfsctl node restore \
          unit/{first}; if not, copy the files from their originals again with dfsctl put or dfsctl sync, which \
-         skip complete files; this command lists the lost ones: dfsctl fsck --unreadable"
+         skip complete files; check each branch with dfsctl fsck BRANCH:/; this command lists the lost ones: dfsctl fsck --unreadable"
     )
 }
 
