@@ -174,6 +174,11 @@ impl<'a> Units<'a> {
         left as i64 - group.to_read() as i64
     }
 
+    /// Returns whether the group has lost units, and one more would make its extents unreadable.
+    pub(crate) fn is_endangered(&self, group: &v1::Group) -> bool {
+        self.to_spare(group) == 0 && group.unit_ids.iter().any(|id| self.is_lost(*id))
+    }
+
     /// Returns whether the unit has no space for further extents.
     pub(crate) fn is_full(&self, id: u64) -> bool {
         self.by_id

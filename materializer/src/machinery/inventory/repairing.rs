@@ -138,12 +138,15 @@ impl Repairing {
         self.changing_us.retain(|group, _| ids.contains(group));
         self.note(now_us, groups);
         let (lacking, mut known) = (Lacking::new(comparisons, groups, members), Known::default());
+        let units = Units::new(members);
         for group in closed {
             let changing_us = *self.changing_us.entry(group.group).or_insert(now_us);
             let closed_us = self.closed_us.get(&group.group).copied();
             let quiet_us = closed_us.unwrap_or(now_us) + WRITERS_LEAVE_US;
-            let is_over = group.frozen || now_us >= changing_us + UPLOADS_END_US;
             let has_left = now_us >= quiet_us;
+            // The new copies count only after the change, so stored files must not wait for an upload then.
+            let is_urgent = has_left && units.is_endangered(group);
+            let is_over = group.frozen || is_urgent || now_us >= changing_us + UPLOADS_END_US;
             let is_quiet =
                 is_over || has_left && is_quiet(group, quiet_us, comparisons, members, &mut known);
             if is_quiet {

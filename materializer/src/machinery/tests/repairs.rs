@@ -75,17 +75,38 @@ fn files_leave_a_drained_unit_and_get_whole_after_a_loss() {
     });
 }
 
+/// Stores a file, and an extent that is not committed yet. Returns that extent with its group.
+async fn begin_upload(depot: &mut Depot) -> (v1::Group, (u64, u64)) {
+    depot.put().await;
+    let group = depot.groups().await.remove(0);
+    let id = (depot.client.session.session, 900);
+    for unit in &group.unit_ids {
+        depot.stocks.set_group(*unit, id, group.group);
+        depot.stocks.set(*unit, id, LENGTH, Held);
+    }
+    (group, id)
+}
+
+#[test]
+fn the_last_copies_do_not_wait_for_an_upload() {
+    SimWorld::run(767, |world| async move {
+        let mut depot = depot(&world).await;
+        let (group, _) = begin_upload(&mut depot).await;
+        depot.set_state(group.unit_ids[0], Dead, 70);
+        let minute = std::time::Duration::from_secs(60);
+        depot.node.env.sleep(minute).await;
+        let groups = groups_of(&depot).await;
+        let row = groups.iter().find(|row| row.group == group.group);
+        assert!(row.is_none_or(|it| it.frozen), "{row:?}");
+        is_left(&depot, group.unit_ids[0]).await;
+    });
+}
+
 #[test]
 fn an_upload_that_is_under_way_is_committed_where_it_was_stored() {
     SimWorld::run(767, |world| async move {
         let mut depot = depot(&world).await;
-        depot.put().await;
-        let group = depot.groups().await.remove(0);
-        let id = (depot.client.session.session, 900);
-        for unit in &group.unit_ids {
-            depot.stocks.set_group(*unit, id, group.group);
-            depot.stocks.set(*unit, id, LENGTH, Held);
-        }
+        let (group, id) = begin_upload(&mut depot).await;
         let unit = group.unit_ids[0];
         depot.set_state(unit, Draining, 70);
         depot
