@@ -59,7 +59,7 @@ pub(crate) struct ShardLoop {
     actions: Vec<Action<Requester>>,
     /// FOLD-X4b: whether the shard has given up its state because it is wrong.
     pub(super) gave_up: bool,
-    is_history_checked: bool,
+    history: other_history::Comparison,
     pub(super) starts_over: Option<Refusal>,
 }
 
@@ -126,7 +126,7 @@ impl ShardLoop {
             frames: Vec::new(),
             actions: Vec::new(),
             gave_up: false,
-            is_history_checked: false,
+            history: other_history::Comparison::default(),
             starts_over: None,
             hub,
         };
@@ -190,9 +190,7 @@ impl ShardLoop {
                 }
                 Err(refusal) => return Err(refusal),
             };
-            if !std::mem::replace(&mut self.is_history_checked, true) {
-                Box::pin(other_history::check(&self.hub, self.folder.snapshot())).await?;
-            }
+            Box::pin(self.history.try_first(&self.hub, self.folder.snapshot())).await?;
             let everything = Follow {
                 tags: Vec::new(),
                 own: true,
@@ -405,6 +403,9 @@ impl ShardLoop {
 
     async fn fold(&mut self, batch: Batch) -> Result<(), Refusal> {
         self.heard = self.hub.env.now();
+        if self.history.is_due(&batch) {
+            Box::pin(self.history.try_last(&self.hub, self.folder.snapshot())).await?;
+        }
         for event in batch.events {
             let Event::Frame(at) = event else { continue };
             let header = &at.frame.header;

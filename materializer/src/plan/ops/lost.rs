@@ -8,6 +8,9 @@ use crate::state::walk::Operation;
 use dfs_wire::{Code, v1};
 use std::collections::BTreeSet;
 
+const RESTORE_OR_STORE: &str = "If the directory of that unit still exists, start it, and see dfsctl node restore. \
+    Otherwise store the file again from its original";
+
 /// Refuses a copy of lost bytes. `source` has the extents before these.
 /// The step of a stream is not refused, because that would stop the stream.
 pub(super) fn check_copied(
@@ -19,9 +22,7 @@ pub(super) fn check_copied(
     match among_stored(plan, extents, source)? {
         Some(why) if plan.stream.is_none() => {
             let refusal = operation.refuse(Code::Lost, why);
-            Err(refusal
-                .advice("Store the file again from its original")
-                .into())
+            Err(refusal.advice(RESTORE_OR_STORE).into())
         }
         _ => Ok(()),
     }
