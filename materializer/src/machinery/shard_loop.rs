@@ -59,7 +59,7 @@ pub(crate) struct ShardLoop {
     actions: Vec<Action<Requester>>,
     /// FOLD-X4b: whether the shard has given up its state because it is wrong.
     pub(super) gave_up: bool,
-    history: other_history::Comparison,
+    is_history_checked: bool,
     pub(super) starts_over: Option<Refusal>,
 }
 
@@ -126,7 +126,7 @@ impl ShardLoop {
             frames: Vec::new(),
             actions: Vec::new(),
             gave_up: false,
-            history: other_history::Comparison::default(),
+            is_history_checked: false,
             starts_over: None,
             hub,
         };
@@ -190,7 +190,7 @@ impl ShardLoop {
                 }
                 Err(refusal) => return Err(refusal),
             };
-            Box::pin(self.history.try_first(&self.hub, self.folder.snapshot())).await?;
+            self.check_history().await?;
             let everything = Follow {
                 tags: Vec::new(),
                 own: true,
@@ -207,6 +207,25 @@ impl ShardLoop {
                 }
             }
         }
+    }
+
+    async fn check_history(&mut self) -> Result<(), Refusal> {
+        if !self.is_history_checked {
+            let checked = Box::pin(other_history::check(&self.hub, self.folder.snapshot()));
+            self.is_history_checked = checked.await?;
+        }
+        Ok(())
+    }
+
+    /// The units may have started after this role. Once a frame is folded, the state no longer shows its origin.
+    async fn check_history_last(&mut self) -> Result<(), Refusal> {
+        self.check_history().await?;
+        if !std::mem::replace(&mut self.is_history_checked, true) {
+            tracing::warn!(
+                "the last folded record cannot be read, so the store is not compared with it"
+            );
+        }
+        Ok(())
     }
 
     /// Returns `None` if the role was stopped. Otherwise returns why the log cannot be read further.
@@ -403,11 +422,11 @@ impl ShardLoop {
 
     async fn fold(&mut self, batch: Batch) -> Result<(), Refusal> {
         self.heard = self.hub.env.now();
-        if self.history.is_due(&batch) {
-            Box::pin(self.history.try_last(&self.hub, self.folder.snapshot())).await?;
-        }
         for event in batch.events {
             let Event::Frame(at) = event else { continue };
+            if !self.is_history_checked {
+                self.check_history_last().await?;
+            }
             let header = &at.frame.header;
             let (lane, first_idx) = (header.lane, header.first_idx);
             let own = self.lanes.place(lane, first_idx, u64::from(header.count));
