@@ -174,9 +174,11 @@ impl<'a> Units<'a> {
         left as i64 - group.to_read() as i64
     }
 
-    /// Returns whether the group has lost units, and one more would make its extents unreadable.
+    /// Returns whether the group has lost units, and one more would make its extents unreadable. The others must stay,
+    /// because uploads read their extents from them after the change.
     pub(crate) fn is_endangered(&self, group: &v1::Group) -> bool {
-        self.to_spare(group) == 0 && group.unit_ids.iter().any(|id| self.is_lost(*id))
+        let has = |is: fn(&Self, u64) -> bool| group.unit_ids.iter().any(|id| is(self, *id));
+        self.to_spare(group) == 0 && has(Self::is_lost) && !has(Self::is_draining)
     }
 
     /// Returns whether the unit has no space for further extents.

@@ -7,7 +7,7 @@ use dfs_wire::{Refusal, v1};
 use crate::entry::Committed;
 use crate::fs::Fs;
 
-/// The number of attempts. Groups are frozen one after the other, minutes apart, so this many are never needed.
+/// The number of attempts. A group is frozen no sooner than 20 s after it was closed, so this many are hardly ever needed.
 const TRIES_MAX: u32 = 8;
 
 impl Fs {

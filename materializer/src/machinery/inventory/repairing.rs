@@ -144,18 +144,20 @@ impl Repairing {
             let closed_us = self.closed_us.get(&group.group).copied();
             let quiet_us = closed_us.unwrap_or(now_us) + WRITERS_LEAVE_US;
             let has_left = now_us >= quiet_us;
+            let total = held.totals.get(&group.group);
+            let is_copied = total.is_some() && is_whole(group, comparisons, &lacking, &mut known);
             // The new copies count only after the change, so stored files must not wait for an upload then.
-            let is_urgent = has_left && units.is_endangered(group);
+            let is_urgent = has_left && is_copied && units.is_endangered(group);
             let is_over = group.frozen || is_urgent || now_us >= changing_us + UPLOADS_END_US;
             let is_quiet =
                 is_over || has_left && is_quiet(group, quiet_us, comparisons, members, &mut known);
             if is_quiet {
                 known.quiet.insert(group.group);
             }
-            let Some(total) = held.totals.get(&group.group) else {
+            let Some(total) = total else {
                 continue;
             };
-            let is_whole = is_whole(group, comparisons, &lacking, &mut known)
+            let is_whole = is_copied
                 && are_summed(group, comparisons, members, &mut known)
                 && !comparisons.disputed.contains(&group.group);
             let whole_since = match is_whole && seen.is_summed {

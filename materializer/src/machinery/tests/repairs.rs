@@ -97,7 +97,7 @@ fn the_last_copies_do_not_wait_for_an_upload() {
         depot.node.env.sleep(minute).await;
         let groups = groups_of(&depot).await;
         let row = groups.iter().find(|row| row.group == group.group);
-        assert!(row.is_none_or(|it| it.frozen), "{row:?}");
+        assert!(row.is_some_and(|it| it.frozen), "{row:?}");
         is_left(&depot, group.unit_ids[0]).await;
     });
 }
