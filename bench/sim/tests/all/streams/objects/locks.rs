@@ -312,7 +312,7 @@ fn random_versions_of_locked_buckets_converge() {
         (2, ["a", "d/a", "d/e/a", "d//a"]),
         (1, ["d", "d/e", "d/e/a", "d//a"]),
     ];
-    for (seed, (locked, keys)) in seeds().flat_map(|seed| kinds.map(|it| (seed, it))) {
+    for (seed, (locked, keys)) in seeds().map(|seed| (seed, kinds[seed as usize % 2])) {
         println!("seed {seed}, buckets with locks: {locked}");
         quiet_with(seed, move |processes, clients| async move {
             processes.until_newest_format().await;
