@@ -96,7 +96,10 @@ impl Failures {
             // (FOLD-B4).
             let why =
                 "it was deleted while it was read, because its file is older than the retention";
-            return Refusal::new(Code::Trimmed, piece.name(), why).into();
+            let advice =
+                "Read the file again, or use a later moment. A snapshot keeps it for a long read";
+            let refusal = Refusal::new(Code::Trimmed, piece.name(), why);
+            return refusal.advice(advice).into();
         }
         Unserved {
             refusal: Refusal::new(Code::Lost, piece.name(), self.gone.join("; ")),

@@ -21,11 +21,16 @@ const GROWTH_MAX: u64 = 8;
 /// The progress of so many bytes shows the rate of the link, without the sync of the disk at the end.
 const LONG_BYTES: u64 = 6 << 20;
 
+/// After a pause of this process, transfers are tried again for so many time-outs, even if their deadlines have passed.
+const TIMEOUTS_AFTER_PAUSE: u32 = 3;
+
 /// The stores or the loads of a client.
 pub(crate) struct Pace {
     env: Env,
     timeout: Duration,
     lines: Mutex<BTreeMap<u64, Arc<Line>>>,
+    /// When this process last went on after it was stopped, or after it had waited for the reader of its output.
+    resumed: Arc<Mutex<Option<Instant>>>,
 }
 
 /// The transfers of one unit.
@@ -35,6 +40,7 @@ struct Line {
     /// Its holder is the first of those that wait.
     queue: tokio::sync::Mutex<()>,
     freed: Notify,
+    resumed: Arc<Mutex<Option<Instant>>>,
     state: Mutex<State>,
 }
 
@@ -77,6 +83,7 @@ impl Pace {
             env,
             timeout,
             lines,
+            resumed: Arc::default(),
         }
     }
 
@@ -93,6 +100,7 @@ impl Pace {
             timeout: self.timeout,
             queue: tokio::sync::Mutex::default(),
             freed: Notify::new(),
+            resumed: self.resumed.clone(),
             state: Mutex::default(),
         });
         lines.insert(unit_id, line.clone());
@@ -126,7 +134,9 @@ impl Pace {
     /// Returns whether to try again after `round` retries. Two may come after the deadline, which the wait for a narrow link
     /// may have used up.
     pub(crate) fn grants_retry(&self, round: u32, deadline: Instant) -> bool {
-        self.env.now() < deadline
+        let (now, resumed) = (self.env.now(), *self.resumed.lock());
+        now < deadline
+            || resumed.is_some_and(|it| now < it + TIMEOUTS_AFTER_PAUSE * self.timeout)
             || (round < 2 && self.lines.lock().values().any(|line| line.is_moving()))
     }
 }
@@ -175,10 +185,17 @@ impl Line {
     ) -> Option<F::Output> {
         let (mut work, mut left) = (pin!(work), self.timeout);
         while !left.is_zero() {
-            if let Ok(done) = self.env.timeout(left, &mut work).await {
+            let due = self.env.now() + left;
+            let ended = self.env.timeout(left, &mut work).await;
+            // A late timer shows a pause of this process, for which the unit is not to blame.
+            let resumed = Some(self.env.now()).filter(|now| *now > due + self.timeout / 2);
+            if resumed.is_some() {
+                *self.resumed.lock() = resumed;
+            }
+            if let Ok(done) = ended {
                 return Some(done);
             }
-            let until = moved().map(|it| it + self.timeout);
+            let until = resumed.or_else(&moved).map(|it| it + self.timeout);
             left = until.map_or(Duration::ZERO, |it| {
                 it.saturating_duration_since(self.env.now())
             });

@@ -119,6 +119,24 @@ async fn stores_that_wait_for_a_silent_unit_leave_it_together() {
     }
 }
 
+/// Ctrl-Z stops a client, and so does a reader such as `less`.
+#[tokio::test(start_paused = true)]
+async fn transfers_go_on_after_a_long_pause_of_the_client() {
+    let cluster = Cluster::new(&[&[1]]);
+    let (extents, content) = (cluster.extents(ExtentsConfig::default()), bytes(MIB));
+    // The requests from before the pause are never answered.
+    let pause = async || {
+        cluster.set(1, Fault::Hangs);
+        Env::real().sleep(Duration::from_millis(10)).await;
+        tokio::time::advance(Duration::from_secs(100)).await;
+        cluster.set(1, Fault::None);
+    };
+    let ((), stored) = tokio::join!(pause(), store(&extents, &content, MIB));
+    let stored = stored.unwrap();
+    let ((), loaded) = tokio::join!(pause(), load(&extents, &stored));
+    assert!(loaded.unwrap() == content);
+}
+
 #[tokio::test(start_paused = true)]
 async fn long_extents_still_share_the_syncs_of_a_slow_disk() {
     let cluster = Cluster::new(&[&[1]]);
