@@ -2,7 +2,7 @@
 use dfs_env::Env;
 use dfs_fs::Refusal;
 use dfs_transfer::compare::{
-    CompareOptions, Node, Pair, Side, compare, compare_target_first, confirm_by_bytes, is_below,
+    CompareOptions, LostSide, Node, Pair, Side, compare, confirm_by_bytes, is_below,
 };
 use dfs_transfer::{Obstacle, Obstacles, Special, SyncOptions};
 use futures::TryStreamExt;
@@ -40,8 +40,9 @@ impl Comparison {
         let comparing = CompareOptions {
             checksum: options.checksum,
             keep: options.keep,
+            lost: LostSide::Left,
         };
-        let pairs = compare_target_first(env, to.clone(), from.clone(), comparing);
+        let pairs = compare(env, to.clone(), from.clone(), comparing);
         Comparison {
             pairs: confirm_by_bytes(pairs, to.clone(), from),
             skipped: None,

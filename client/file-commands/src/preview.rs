@@ -91,7 +91,7 @@ impl Preview {
 async fn differing(call: &Call, from: Side, to: Side, skip: Skip) -> Outcome<Preview> {
     let options = CompareOptions {
         checksum: skip == Skip::SameChecksum,
-        keep: None,
+        ..CompareOptions::default()
     };
     let replaces_links = matches!(to, Side::Local(_));
     let (mut found, mut done_below) = (Preview::default(), None);

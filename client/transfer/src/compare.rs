@@ -91,6 +91,17 @@ pub struct CompareOptions {
     /// local files whose file system keeps times so coarsely that they can hide a change.
     pub checksum: bool,
     pub keep: Option<Keep>,
+    pub lost: LostSide,
+}
+
+/// The side on which a file with lost contents differs from all others. For a transfer, this is the target, because a
+/// source that has lost contents cannot mend anything.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LostSide {
+    Left,
+    #[default]
+    Right,
+    Both,
 }
 
 /// The entries at one path: on the left, on the right, or on both sides.
@@ -132,27 +143,11 @@ pub fn compare(
     right: Side,
     options: CompareOptions,
 ) -> BoxStream<'static, Result<Pair, Refusal>> {
-    finished(pairs(env, left, right, options, Target::Right))
-}
-
-/// Does the same if the left side is to become like the right one, so its lost files count as different.
-pub fn compare_target_first(
-    env: &Env,
-    target: Side,
-    source: Side,
-    options: CompareOptions,
-) -> BoxStream<'static, Result<Pair, Refusal>> {
-    finished(pairs(env, target, source, options, Target::Left))
-}
-
-fn finished(
-    pairs: BoxStream<'static, Result<Pair, Refusal>>,
-) -> BoxStream<'static, Result<Pair, Refusal>> {
     let is_finished = |pair: &Pair| {
         let right = pair.right.as_ref();
         right.is_none_or(|node| node.unfinished.is_none())
     };
-    pairs
+    pairs(env, left, right, options, None)
         .try_filter(move |pair| ready(is_finished(pair)))
         .boxed()
 }
@@ -166,22 +161,8 @@ pub(crate) fn compare_for_sync(
     options: CompareOptions,
     opened: Arc<Opened>,
 ) -> BoxStream<'static, Result<Pair, Refusal>> {
-    let pairs = pairs(
-        env,
-        left.clone(),
-        right.clone(),
-        options,
-        Target::OfSync(opened),
-    );
+    let pairs = pairs(env, left.clone(), right.clone(), options, Some(opened));
     confirm_by_bytes(pairs, left, right)
-}
-
-/// The side whose lost files differ from all others. A source that has lost contents cannot mend anything.
-enum Target {
-    Left,
-    Right,
-    /// The right one, which a sync is changing.
-    OfSync(Arc<Opened>),
 }
 
 fn pairs(
@@ -189,13 +170,8 @@ fn pairs(
     left: Side,
     right: Side,
     options: CompareOptions,
-    target: Target,
+    opened: Option<Arc<Opened>>,
 ) -> BoxStream<'static, Result<Pair, Refusal>> {
-    let is_lost_at_left = matches!(target, Target::Left);
-    let opened = match target {
-        Target::OfSync(opened) => Some(opened),
-        Target::Left | Target::Right => None,
-    };
     let is_target = opened.is_some();
     let merge = Merge {
         ahead: Default::default(),
@@ -209,8 +185,7 @@ fn pairs(
             sides: (left, right),
             options,
             is_target,
-            is_lost_at_left,
-            lost: Lost::default(),
+            lost: Default::default(),
         },
     };
     let pairs = stream::try_unfold(merge, |mut merge| async move {
@@ -265,9 +240,7 @@ struct Terms {
     options: CompareOptions,
     /// The right side is made like the left: a file that cannot be read there is replaced.
     is_target: bool,
-    /// The side that `lost` is about.
-    is_lost_at_left: bool,
-    lost: Lost,
+    lost: (Lost, Lost),
 }
 
 impl Merge {
@@ -334,10 +307,10 @@ impl Terms {
         if let (Some(left), Some(right)) = (&left, &right)
             && !changes.content
         {
-            changes.content = match self.is_lost_at_left {
-                true => self.is_lost(&self.sides.0, left).await?,
-                false => self.is_lost(&self.sides.1, right).await?,
-            };
+            let (asked, sides, lost) = (self.options.lost, &self.sides, &self.lost);
+            changes.content = asked != LostSide::Right
+                && Self::is_lost(&lost.0, &sides.0, left).await?
+                || asked != LostSide::Left && Self::is_lost(&lost.1, &sides.1, right).await?;
         }
         let path = left
             .as_ref()
@@ -351,15 +324,15 @@ impl Terms {
         })
     }
 
-    async fn is_lost(&self, side: &Side, node: &Node) -> Result<bool, Refusal> {
+    async fn is_lost(lost: &Lost, side: &Side, node: &Node) -> Result<bool, Refusal> {
         match side {
             Side::Remote(fs, at, _) if node.kind == Kind::File && node.size > 0 => {
-                if self.lost.ask(fs).await.is_empty() {
+                if lost.ask(fs).await.is_empty() {
                     return Ok(false);
                 }
                 let when = When::Lsn(node.seen_lsn);
                 let at = fs.address_below(at, &node.path, when).await?;
-                self.lost.has(fs, &at, when).await
+                lost.has(fs, &at, when).await
             }
             Side::Remote(..) | Side::Local(_) => Ok(false),
         }

@@ -18,7 +18,8 @@ use super::TransferOptions;
 use super::progress::{Progress, Summary, add};
 use super::schedule::Aborting;
 use crate::compare::{
-    Changes, CompareOptions, Keep, Node, Pair, Side, Unfinished, compare_for_sync, is_below,
+    Changes, CompareOptions, Keep, LostSide, Node, Pair, Side, Unfinished, compare_for_sync,
+    is_below,
 };
 use act::Act;
 use going::Going;
@@ -58,6 +59,7 @@ pub async fn sync(
     let comparing = CompareOptions {
         checksum: options.checksum,
         keep: options.keep.clone(),
+        lost: LostSide::Right,
     };
     let obstacles = Obstacles::at(to.clone(), options.delete);
     let mut pairs = compare_for_sync(env, from, to, comparing, act.opened());

@@ -9,7 +9,7 @@ use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::output::Column;
 use dfs_cli::{figures, quote};
 use dfs_fs::Refusal;
-use dfs_transfer::compare::{CompareOptions, Pair, Side};
+use dfs_transfer::compare::{CompareOptions, LostSide, Pair, Side};
 use dfs_transfer::{Obstacle, Specials};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
@@ -27,7 +27,7 @@ Two stored files differ if their sizes or their stored checksums differ. If a wr
         left a checksum unknown, their times decide, unless you add --checksum. A local file differs from a stored \
         one if its size or time differs, or with --checksum its size or checksum. This command does not read \
         the bytes of stored files: dfsctl checksum --read does. Checksums do not show changes in files whose \
-        pages end with their own CRC32C.
+        pages end with their own CRC32C. A file whose bytes are known to be lost differs from all others.
 
 Exit code 0: no difference. 1: there are differences. Any other code: the comparison failed.
 
@@ -78,6 +78,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let options = CompareOptions {
         checksum: args.checksum,
         keep: args.filter.keep(),
+        lost: LostSide::Both,
     };
     let (left, right) = (left.side(), right.side());
     for (side, typed) in [(&left, &args.left), (&right, &args.right)] {

@@ -355,17 +355,25 @@ fn files_that_are_lost_are_named_by_the_advice() {
     std::fs::hard_link(&file, originals.join("gone")).expect("linked");
     let foreseen = host.system.run(["sync", "--dry-run", "originals", "/two"]);
     assert!(String::from_utf8_lossy(&foreseen.stdout).contains("gone (content"));
-    let copied = host.system.run(["cp", "/two/gone", "/one/gone"]).stderr;
-    assert!(
-        copied.contains(&format!("were lost with {unit}")),
-        "{copied}"
-    );
+    a_lost_file_is_no_equal_of_a_whole_one(&host, &unit);
     // A second name keeps the old version, which the repair copies first.
     host.system.ok(["ln", "/two/gone", "/second"]);
     host.system.ok(["sync", "originals", "/two"]);
     host.system.ok(["rm", "/second"]);
     assert_eq!(host.system.ok(["cat", "/two/gone"]).len(), bytes.len());
     host.system.ok(["fsck"]);
+}
+
+/// `/two/gone` was lost with `unit`, and `/one/gone` was written again.
+fn a_lost_file_is_no_equal_of_a_whole_one(host: &Host, unit: &str) {
+    for [left, right] in [["/two", "/one"], ["/one", "/two"]] {
+        assert_eq!(host.system.run(["diff", left, right]).code, 1);
+    }
+    let copied = host.system.run(["cp", "/two/gone", "/one/gone"]).stderr;
+    assert!(
+        copied.contains(&format!("were lost with {unit}")),
+        "{copied}"
+    );
 }
 
 /// Types the advised command, and the one that `group get` names for the lost group.
