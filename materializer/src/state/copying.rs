@@ -40,8 +40,17 @@ pub(crate) fn next_rows(
     copying: &CopyingValue,
 ) -> Result<Vec<(u64, ChunkValue)>, ViewError> {
     let source = copying.source.unwrap_or_default();
+    rows_from(read, source, copying.copied_bytes)
+}
+
+/// Returns as many chunk rows of a source as one record copies.
+pub(crate) fn rows_from(
+    read: &dyn Read,
+    source: v1::ContentSource,
+    offset: u64,
+) -> Result<Vec<(u64, ChunkValue)>, ViewError> {
     let chunk = |offset| keys::chunk(source.tree, source.content_id, offset);
-    let (from, to) = (chunk(copying.copied_bytes), chunk(source.bytes));
+    let (from, to) = (chunk(offset), chunk(source.bytes));
     let next = scan_at::past(read, &from, &to, source.lsn).take(ROWS_PER_RECORD);
     let decoded = next.map(|row| {
         let (key, row) = row?;

@@ -27,11 +27,22 @@ impl Fs {
             };
             if let Some(extents) = extents_of(&mut mutate) {
                 let frozen = &refusal.get().frozen_groups;
-                *extents = Box::pin(self.storing().store_again(extents, frozen)).await?;
+                let stored = Box::pin(self.storing().store_again(extents, frozen)).await;
+                *extents = stored.map_err(|it| lost_upload(what, it))?;
             }
         }
         session.mutate(what, mutate, only).await
     }
+}
+
+/// No file has these extents yet, so no repair has copied them.
+fn lost_upload(what: &dyn Display, refusal: Refusal) -> Refusal {
+    if !refusal.is_data_loss() {
+        return refusal;
+    }
+    let why = format!("some of its bytes were lost during the upload: {refusal}");
+    Refusal::new(refusal.code(), what.to_string(), why)
+        .advice("Store it again; nothing was changed")
 }
 
 /// Returns the extents that a change adds; `None`: it adds none.

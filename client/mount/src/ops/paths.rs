@@ -68,7 +68,7 @@ impl Mount {
         };
         match self.fs.find(&address, When::Head).await {
             Ok(found) => found.is_some(),
-            // The call may have begun below a closed directory, so repeating it would not help.
+            // The program may work inside a directory that denies access from the root. ESTALE would not help it.
             Err(refusal) => refusal.code() != Code::Denied,
         }
     }

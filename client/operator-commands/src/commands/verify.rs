@@ -62,11 +62,8 @@ async fn digest(call: &Call, refold: bool) -> Outcome {
         // The others are asked first, because they are then most likely at the same LSN.
         let seen = Box::pin(gather(&call.env, &cluster.connector)).await;
         let refolded = fs.digest(Some(digest.lsn)).await?;
-        compare_all(
-            &seen.map(|it| digests::current(&it)).unwrap_or_default(),
-            refolded,
-        )?;
-        compare(digest, refolded)?;
+        let current = seen.map(|it| digests::current(&it)).unwrap_or_default();
+        compare(digest, &current, refolded)?;
     }
     let Digest {
         lsn,
@@ -93,33 +90,25 @@ async fn lsn(call: &Call, fs: &Fs) -> Outcome<Option<u64>> {
     })
 }
 
-/// Names the materializers that have another state at the same LSN.
-fn compare_all(current: &[v1::DigestTold], refolded: Digest) -> Outcome {
+/// Names the materializers that have another state at the same LSN. The one that has served may be further by now.
+fn compare(served: Digest, current: &[v1::DigestTold], refolded: Digest) -> Outcome {
     let is_wrong = |it: &&v1::DigestTold| it.lsn == refolded.lsn && it.digest != refolded.digest;
     let wrong = current.iter().filter(is_wrong);
     let wrong = wrong.map(|it| format!("materializer/{} has {:016x}", it.node_id, it.digest));
-    match Vec::from_iter(wrong).join(", ") {
-        none if none.is_empty() => Ok(()),
-        listed => Err(differ(refolded.lsn, &listed, refolded)),
+    let mut found = Vec::from_iter(wrong).join(", ");
+    if found.is_empty() {
+        if (served.lsn, served.digest) == (refolded.lsn, refolded.digest) {
+            return Ok(());
+        }
+        found = format!("the current state has {:016x}", served.digest);
     }
-}
-
-fn compare(served: Digest, refolded: Digest) -> Outcome {
-    if (served.lsn, served.digest) == (refolded.lsn, refolded.digest) {
-        return Ok(());
-    }
-    let found = format!("the current state has {:016x}", served.digest);
-    Err(differ(served.lsn, &found, refolded))
-}
-
-fn differ(lsn: u64, found: &str, refolded: Digest) -> Failure {
-    let what = format!("the digests at lsn {lsn} differ");
+    let what = format!("the digests at lsn {} differ", served.lsn);
     let why = format!(
         "{found}, but the log gives {:016x} at lsn {}",
         refolded.digest, refolded.lsn
     );
     let advice = "Keep all data directories and report this: a materializer has a state that differs from the log";
-    Failure::new(Exit::Violation, what, why, advice)
+    Err(Failure::new(Exit::Violation, what, why, advice))
 }
 
 #[cfg(test)]
@@ -140,8 +129,8 @@ mod tests {
             refolded: true,
         };
         let current = [told(1, 9, 1), told(2, 8, 7), told(3, 9, 2)];
-        assert!(compare_all(&current[..2], refolded).is_ok());
-        let why = compare_all(&current, refolded).unwrap_err().why;
+        assert!(compare(refolded, &current[..2], refolded).is_ok());
+        let why = compare(refolded, &current, refolded).unwrap_err().why;
         assert!(
             why.starts_with("materializer/3 has 0000000000000002, but"),
             "{why}"

@@ -3,7 +3,6 @@ use super::Plan;
 use crate::plan::Unplanned;
 use crate::state::copying;
 use crate::state::extent_groups::ExtentGroups;
-use crate::state::values::CopyingValue;
 use crate::state::walk::Operation;
 use dfs_wire::{Code, v1};
 use std::collections::BTreeSet;
@@ -19,13 +18,13 @@ pub(super) fn check_copied(
     extents: &[v1::ExtentRef],
     source: Option<v1::ContentSource>,
 ) -> Result<(), Unplanned> {
-    match among_stored(plan, extents, source)? {
-        Some(why) if plan.stream.is_none() => {
-            let refusal = operation.refuse(Code::Lost, why);
-            Err(refusal.advice(RESTORE_OR_STORE).into())
-        }
-        _ => Ok(()),
+    if plan.stream.is_none()
+        && let Some(why) = among_stored(plan, extents, source)?
+    {
+        let refusal = operation.refuse(Code::Lost, why);
+        return Err(refusal.advice(RESTORE_OR_STORE).into());
     }
+    Ok(())
 }
 
 /// Says why some extents of a file are lost. Of a `source`, it reads only the first rows: a large file takes turns among
@@ -46,11 +45,7 @@ pub(super) fn among_stored(
         } else {
             source.lsn
         };
-        let first = CopyingValue {
-            source: Some(v1::ContentSource { lsn, ..source }),
-            ..CopyingValue::default()
-        };
-        rows = copying::next_rows(&seen, &first)?;
+        rows = copying::rows_from(&seen, v1::ContentSource { lsn, ..source }, 0)?;
     }
     let (mut places, mut groups) = (ExtentGroups::new(&seen), BTreeSet::new());
     for extent in rows.iter().flat_map(|(_, row)| &row.extents).chain(extents) {
@@ -71,7 +66,8 @@ pub(super) fn among_stored(
     Ok(None)
 }
 
-/// Says why the extents of a group are lost. Units that are only away may return.
+/// Says why the extents of a group are lost. Only Dead units count: repairs also begin for units that are long away,
+/// but these may return, and a refusal must be certain.
 pub(super) fn of_group(plan: &Plan<'_>, group: &v1::Group) -> Option<String> {
     let dead = plan.context.units.iter().filter(|it| is_dead(it));
     let dead = dead.filter(|it| group.unit_ids.contains(&it.unit_id));
