@@ -308,6 +308,7 @@ impl ShardLoop {
             members: hub.members(),
             findings: hub.reports.findings.load_full(),
             steps: hub.reports.steps.load_full(),
+            lost_of_snapshots: hub.reports.inventory.load().lost_of_snapshots.clone(),
             is_starting: start_up.holds_back,
             awaits_units: start_up.waits_for.is_some(),
             expiry: self.expiry.time(&hub.env, self.folder.snapshot()),
@@ -424,9 +425,7 @@ impl ShardLoop {
         self.heard = self.hub.env.now();
         for event in batch.events {
             let Event::Frame(at) = event else { continue };
-            if !self.is_history_checked {
-                self.check_history_last().await?;
-            }
+            self.check_history_last().await?;
             let header = &at.frame.header;
             let (lane, first_idx) = (header.lane, header.first_idx);
             let own = self.lanes.place(lane, first_idx, u64::from(header.count));

@@ -9,8 +9,10 @@ use crate::control::terms::Claim;
 use crate::fold::Folded;
 use crate::plan::PlanId;
 use crate::slices::Fetch;
+use crate::state::ExtentKey;
 use crate::view::Snapshot;
 use dfs_wire::{Refusal, v1};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The clocks of this process when an input arrives, in µs.
@@ -105,6 +107,8 @@ pub(crate) struct ExternalState {
     pub(crate) findings: Arc<Findings>,
     /// The changes that keep the disks of units about equally full.
     pub(crate) steps: Arc<Vec<Step>>,
+    /// The extents of snapshots that no unit has.
+    pub(crate) lost_of_snapshots: Arc<BTreeSet<ExtentKey>>,
     /// FOLD-B6b: the cluster waits for its units after a cold start.
     pub(crate) is_starting: bool,
     /// It is known that the cluster is starting. A new primary finds out within a moment.

@@ -10,7 +10,8 @@
 //! - `refusals.rs`: refusals that are not certainly true yet
 //! - `node_role.rs`: replica, candidate or primary
 //! - `digests.rs`: what replicas have reported about their state; `votes.rs`: decides which replica is wrong
-//! - `snapshots.rs`: when a snapshot is due; `release.rs`: when the extents of removed files are released
+//! - `snapshots.rs`: when a snapshot is due; `weak_snapshots.rs`: when one has to be replaced
+//! - `release.rs`: when the extents of removed files are released
 //! - `division.rs`: the map of shards; `rounds.rs`: locks of other shards; `load.rs`: where this one could be split
 //! - `read_leases.rs`: when leases for reads are held, end and pause
 //! - [`crate::control`]: the decisions for the whole cluster, if this shard contains CONTROL
@@ -47,6 +48,7 @@ mod rounds;
 mod slots;
 mod snapshots;
 pub(crate) mod votes;
+mod weak_snapshots;
 
 #[cfg(test)]
 mod tests;

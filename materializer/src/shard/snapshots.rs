@@ -126,6 +126,7 @@ impl Snapshots {
         folded: &Snapshot,
         now_us: u64,
         are_units_full: impl FnOnce() -> bool,
+        is_any_weak: impl FnOnce() -> Result<bool, ViewError>,
     ) -> Result<Option<Due>, ViewError> {
         if self.is_under_way {
             return Ok(None);
@@ -151,7 +152,7 @@ impl Snapshots {
         let seen_us = self.room_seen_us;
         let looks = may && seen_us.is_none_or(|at_us| now_us - at_us >= ROOM_EVERY_US);
         // The list of an old snapshot names units that have left (FOLD-B9).
-        let is_old = looks && state::old_snapshots(folded, known)? > 0;
+        let is_old = looks && (state::old_snapshots(folded, known)? > 0 || is_any_weak()?);
         let is_for_trim =
             looks && policy.every_bytes > 0 && self.is_due_for_trim(known, folded, now_us)?;
         let is_due = is_due || is_old || is_for_trim;
@@ -358,9 +359,14 @@ mod tests {
             for _ in 0..seconds {
                 self.now_us += 1_000_000;
                 let (known, folded) = (&self.known, self.alone.snapshot());
-                let due = self
-                    .snapshots
-                    .look(&policy, known, folded, self.now_us, || false);
+                let due = self.snapshots.look(
+                    &policy,
+                    known,
+                    folded,
+                    self.now_us,
+                    || false,
+                    || Ok(false),
+                );
                 match due.unwrap() {
                     Some(Due::Take { .. }) => {
                         self.take();
@@ -489,7 +495,14 @@ mod tests {
         snapshots.failed(Code::Unavailable, RETRY_US);
         let look = |snapshots: &mut Snapshots| {
             let policy = SnapshotPolicy::default();
-            let due = snapshots.look(&policy, &known, alone.snapshot(), RETRY_US + 1, || false);
+            let due = snapshots.look(
+                &policy,
+                &known,
+                alone.snapshot(),
+                RETRY_US + 1,
+                || false,
+                || Ok(false),
+            );
             due.unwrap()
         };
         assert!(look(&mut snapshots).is_none(), "it is tried again later");

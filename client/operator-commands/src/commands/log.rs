@@ -40,8 +40,17 @@ Examples:
         lsn: u64,
     },
     /// Take a snapshot of the materializer's state now, so that older parts of the log can be deleted
-    #[command(after_help = "Examples:\n  dfsctl log snapshot\n  dfsctl log snapshot -o json")]
-    Snapshot,
+    ///
+    /// The log is then trimmed up to the snapshot before this one, also within the retention. Trimmed changes can no
+    /// longer be undone, audited or read from the feed. Earlier versions of files stay.
+    #[command(
+        after_help = "Examples:\n  dfsctl log snapshot\n  dfsctl log snapshot --keep-log\n  dfsctl log snapshot -o json"
+    )]
+    Snapshot {
+        /// Keep the log for the retention, as the automatic snapshots do
+        #[arg(long)]
+        keep_log: bool,
+    },
     /// Show the first and last LSN of the log, and what prevents its beginning from being deleted
     #[command(after_help = "Examples:\n  dfsctl log usage\n  dfsctl log usage -o json")]
     Usage,
@@ -101,7 +110,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     match args {
         Args::Tail(args) => tail(call, args).await,
         Args::Show { lsn } => show(call, lsn).await,
-        Args::Snapshot => log_snapshot::take(call).await,
+        Args::Snapshot { keep_log } => log_snapshot::take(call, keep_log).await,
         Args::Usage => log_snapshot::usage(call).await,
         Args::Verify(args) => Box::pin(log_verify::run(call, args)).await,
         Args::Prove { lsn } => Box::pin(log_prove::prove(call, lsn)).await,

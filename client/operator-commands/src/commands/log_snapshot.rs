@@ -8,18 +8,22 @@ use dfs_cli::figures;
 use dfs_wire::v1;
 use serde_json::json;
 
-pub(crate) async fn take(call: &Call) -> Outcome {
+pub(crate) async fn take(call: &Call, keeps_log: bool) -> Outcome {
     let fs = call.connections.cluster().await?.fs;
     if call.options.dry_run {
         call.warn_if_mirror(&fs).await;
         dry_runs::warn_without(call, v1::UserRole::Operate).await;
-        let (fields, line) = (
-            json!({ "dry_run": true }),
-            "would take a snapshot, and trim the log",
-        );
+        let line = match keeps_log {
+            true => "would take a snapshot",
+            false => "would take a snapshot, and trim the log",
+        };
+        let fields = json!({ "dry_run": true });
         return call.output.result("Snapshot", 0, fields, b"", line);
     }
-    let made = fs.take_snapshot_and_trim().await?;
+    let made = match keeps_log {
+        true => fs.take_snapshot().await?,
+        false => fs.take_snapshot_and_trim().await?,
+    };
     let v1::SnapshotMade {
         shard,
         lsn,

@@ -16,7 +16,6 @@
 //! - `sequencers.rs`: a missing leader, and voters that are away
 //! - `slices.rs`: slices and buckets with too few running materializers
 //! - `starting.rs`: roles that will serve soon
-mod awaited;
 mod backups;
 pub(crate) mod clocks;
 pub(crate) mod digests;

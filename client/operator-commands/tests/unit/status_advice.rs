@@ -496,7 +496,7 @@ fn a_lost_group_without_current_files_says_what_lay_there() {
     assert!(
         problem
             .what
-            .ends_with("there was only a snapshot in it (the saved state of a materializer)")
+            .ends_with("(the saved state of a materializer), but no current file")
     );
     assert!(problem.act.contains("dfsctl log snapshot") && !problem.stops);
     let answer = seen.status.materializers[0].1.as_mut().unwrap();

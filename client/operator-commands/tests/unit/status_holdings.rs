@@ -1,5 +1,5 @@
 //! Tests the problems of `status` about missing extents and full disks.
-use super::super::problems::{Problem, problems};
+use super::super::problems::problems;
 use super::super::{Health, Seen, health, stop};
 use super::{only, seen, whats, with_units};
 use dfs_wire::v1;
@@ -49,7 +49,7 @@ fn a_newer_copy_of_the_directory_is_asked_for_before_files_are_written_again() {
     let what = "unit 7 lacks 1 extent (1.0 MiB) of files, and no other unit has them";
     assert!(problem.what.starts_with(what) && problem.stops);
     let steps = [
-        "only if unit-1 was restored from a backup or a copy: look for a newer copy",
+        "only if the directory unit-1 was put back from a copy: look for a newer copy",
         "first copy the files that were written since",
         "stop the process at h7:1, move unit-1 aside and keep it",
         "In all other cases: copy these files",
@@ -131,89 +131,24 @@ fn what_else_fills_a_disk_is_named_where_it_is_the_most() {
     );
 }
 
-/// Unit 9 of group 3 was removed, and unit 10 takes its place. Units 7 and 8 report these holdings.
-fn with_a_removed_unit(holdings: &v1::UnitHoldings) -> Seen {
-    let mut seen = seen();
-    with_units(&mut seen, 4);
-    seen.status.units[2].0.set_state(v1::UnitState::Dead);
-    let primary = seen.status.materializers[0].1.as_mut().unwrap();
-    primary.groups[0].unit_ids = vec![7, 8, 9];
-    primary.groups[0].next_unit_ids = vec![7, 8, 10];
-    primary.short_groups = vec![3];
-    let of_unit = |unit_id| v1::UnitHoldings {
-        unit_id,
-        ..holdings.clone()
-    };
-    let joining = v1::UnitHoldings {
-        unit_id: 10,
-        joining: Some(v1::Amount {
-            extents: 2,
-            bytes: 2 << 20,
-        }),
-        ..Default::default()
-    };
-    primary.holdings = vec![of_unit(7), of_unit(8), joining];
-    seen
-}
-
-fn of_group_3(seen: &Seen) -> Problem {
-    let mut found = problems(seen);
-    found.retain(|it| it.what.contains("group 3"));
-    let [problem] = found.try_into().unwrap();
-    problem
-}
-
-/// The group keeps its units, so the healthy files in it do not get their third copy either.
+/// Another unit has taken its place in the group, but it is still a source.
 #[test]
-fn a_repair_that_waits_for_a_removed_unit_needs_a_person() {
-    let mut holdings = lacking(0, 2, 2);
-    holdings.lost_groups = vec![3];
-    let problem = of_group_3(&with_a_removed_unit(&holdings));
-    let what = "the repair of all files in group 3 waits for up to 2 extents that only the removed units [9] may have";
-    assert!(problem.what.starts_with(what), "{problem:?}");
-    let steps = [
-        "node restore unit/9",
-        "start all units that are away",
-        "fsck --unreadable",
-        "dfsctl get",
-        "gc run --keep",
-    ];
-    let places: Vec<_> = steps.iter().map(|step| problem.act.find(step)).collect();
-    assert!(places.iter().all(Option::is_some), "{problem:?}");
-    assert!(places.is_sorted(), "{problem:?}");
-
-    // The files were written again, so `fsck` lists nothing.
-    holdings.lost_groups.clear();
-    holdings.past_lost = holdings.lost.take();
-    holdings.past_lost_groups = vec![v1::PastGroup {
-        group: 3,
-        last_lsn: 40,
-    }];
-    let mut seen = with_a_removed_unit(&holdings);
-    let problem = of_group_3(&seen);
-    assert!(problem.what.starts_with(what), "{problem:?}");
-    assert!(problem.act.contains("gc run --keep"), "{problem:?}");
-    // Only snapshots and branches may still have them.
-    let advice = problem
-        .act
-        .replace("fsck /@snap/NAME and dfsctl fsck BRANCH:/", "");
-    assert!(
-        advice != problem.act && !advice.contains("fsck"),
-        "{problem:?}"
-    );
-
-    // The unit is back, so no history has to be deleted.
+fn a_removed_unit_is_tried_before_files_are_written_again() {
+    let mut seen = with_holdings(lacking(0, 2, 2));
+    with_units(&mut seen, 3);
+    let act = |seen: &Seen| {
+        let mut found = problems(seen).into_iter();
+        found.find(|it| it.what.contains("lacks")).unwrap().act
+    };
+    assert!(!act(&seen).contains("node restore"));
+    seen.status.units[2].0.set_state(v1::UnitState::Dead);
+    let advice = act(&seen);
+    let steps = ["units [9] may have", "node restore", "fsck --unreadable"];
+    let places = steps.map(|step| advice.find(step).expect(step));
+    assert!(places.is_sorted(), "{advice}");
     seen.status.units[2].0.returned = true;
-    let restore = "unit 9 is back with its data: dfsctl node restore unit/9";
-    assert_eq!(of_group_3(&seen).act, restore);
-
-    // A loss in another group does not delay this one.
-    holdings.past_lost_groups[0].group = 4;
-    let problem = of_group_3(&with_a_removed_unit(&holdings));
-    assert!(
-        problem.what.ends_with("others copy the files"),
-        "{problem:?}"
-    );
+    let restore = "unit 9 is back with its data: dfsctl node restore unit/9.";
+    assert!(act(&seen).starts_with(restore));
 }
 
 #[test]

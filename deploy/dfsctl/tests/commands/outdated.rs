@@ -228,7 +228,7 @@ fn the_newer_copy_of_one_of_three_units_brings_all_files_back() {
     std::fs::rename(&older, &unit).expect("put there");
     host.units(&["one"]);
     let advice = host.advice("of files, and no other unit has them");
-    let asked = format!("only if {} was restored from a backup", unit.display());
+    let asked = format!("only if the directory {} was put back", unit.display());
     assert!(advice.starts_with(&asked), "{advice}");
 
     host.stop(&["one"]);

@@ -1,5 +1,6 @@
 //! The results that the tasks of a role publish for each other, and for the status and the keep-alive of the role.
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use arc_swap::ArcSwap;
@@ -86,6 +87,8 @@ pub(crate) struct InventoryReport {
     pub(crate) leaving: Vec<v1::LeavingUnit>,
     /// The setting `repair_after_seconds`.
     pub(crate) repair_after_s: Option<u64>,
+    /// The extents of snapshots that no unit has.
+    pub(crate) lost_of_snapshots: Arc<BTreeSet<ExtentKey>>,
 }
 
 /// The extents that units lack, as far as the primary knows. Nothing is known about a unit that is not listed.

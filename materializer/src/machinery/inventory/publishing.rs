@@ -113,7 +113,9 @@ impl Publishing {
             .find_references(holdings::lost(comparisons, &cluster.groups, members))
             .await?;
         let before = self.hub.reports.inventory.load_full();
+        let of_snapshots = self.lost.iter().filter(|it| *it.1 == Reference::Snapshot);
         let mut report = InventoryReport {
+            lost_of_snapshots: Arc::new(of_snapshots.map(|(id, _)| *id).collect()),
             holdings: holdings::report(comparisons, &cluster.groups, members, &self.lost),
             last_copies: before.last_copies.clone(),
             last_copies_index: before.last_copies_index,

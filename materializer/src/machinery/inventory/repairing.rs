@@ -267,33 +267,33 @@ struct Lacking(BTreeMap<(u64, u64), Left>);
 impl Lacking {
     fn new(comparisons: &Comparisons, groups: &Groups, members: &v1::Members) -> Lacking {
         let units = Units::new(members);
-        // A Dead unit may return with its files. Otherwise, extents that no unit has do not delay the change, once damaged
-        // copies were read again.
-        let may_come_back = |group: &v1::Group| {
-            let mut own = group.unit_ids.iter();
-            own.any(|unit| units.is_gone(*unit))
-        };
         let changing = groups.iter().filter(|it| !it.next_unit_ids.is_empty());
-        let changing: BTreeMap<u64, (&v1::Group, bool)> = changing
-            .map(|group| (group.group, (group, may_come_back(group))))
+        let changing: BTreeMap<u64, (&v1::Group, i64)> = changing
+            .map(|group| (group.group, (group, units.to_spare(group))))
             .collect();
         let holders = Holders::new(comparisons, groups);
         let mut lacking = BTreeMap::<_, Left>::new();
         for (unit, compared) in &comparisons.units {
             for (id, lack) in &compared.lacks {
-                let Some((group, may_come_back)) = changing.get(&lack.group) else {
+                let Some(&(group, to_spare)) = changing.get(&lack.group) else {
                     continue;
                 };
+                // Waiting delays the repair of all files of the group. If the unit returns, its copies are still fetched (FOLD-B11).
+                let is_awaited = |unit: u64| match to_spare {
+                    0 => !units.is_lost(unit),
+                    _ => !units.is_gone(unit),
+                };
                 let can_copy = || {
-                    let others = holders.others(*id, lack.group, *unit).count();
-                    others >= groups.to_read(lack.group)
+                    let others = holders.others(*id, lack.group, *unit);
+                    others.filter(|it| is_awaited(it.unit)).count() >= group.to_read()
                 };
                 let may_have = || {
                     let own_doubt = lack.is_damaged && !lack.is_surely_damaged(group.chosen_lsn);
-                    own_doubt || holders.in_doubt(*id, lack.group).next().is_some()
+                    own_doubt || holders.in_doubt(*id, lack.group).any(is_awaited)
                 };
                 let is_joining = groups.is_joining(group.group, *unit);
-                if is_joining && (*may_come_back || can_copy() || may_have()) {
+                // An unreadable group keeps its units, because they show where its files are.
+                if is_joining && (to_spare < 0 || can_copy() || may_have()) {
                     let left = lacking.entry((*unit, lack.group)).or_default();
                     add(&mut left.amount, lack.copy.length);
                     left.disk_bytes += disk_bytes(lack.copy.length);

@@ -193,14 +193,7 @@ fn old_copies_of_a_moved_extent_are_the_last_until_new_ones_are_there() {
     };
     assert_eq!(last(&comparisons), [0; 0]);
     for unit in [3, 4] {
-        let lack = Lack {
-            group: 8,
-            copy: WHOLE,
-            made: 1,
-            crc32c: 0,
-            is_damaged: false,
-            read_again: None,
-        };
+        let lack = missing_in(8);
         comparisons.units.get_mut(&unit).unwrap().lack(MOVED, lack);
     }
     assert_eq!(last(&comparisons), [1, 2]);
@@ -281,6 +274,67 @@ fn nobody_takes_a_place_before_checksums_are_compared() {
     let mut changed = comparisons(&[&[1, 2]], &[]);
     changed.units.get_mut(&2).unwrap().summed_from = 2;
     assert_eq!(whole_since(changed, true), 0);
+}
+
+/// Unit 3 is replaced by unit 4, and may have the only copy of one extent.
+#[test]
+fn a_lost_extent_does_not_keep_the_other_files_short_of_copies() {
+    use v1::UnitState::{Active, Dead};
+    let changes = |unit_ids: &[u64], state: v1::UnitState, long_away| {
+        let mut members = members(4);
+        let third = &mut members.units[2];
+        (third.live, third.state, third.long_away) = (false, state.into(), long_away);
+        let next = unit_ids.iter().map(|id| if *id == 3 { 4 } else { *id });
+        let groups = Groups::new(vec![v1::Group {
+            group: 7,
+            unit_ids: unit_ids.to_vec(),
+            next_unit_ids: next.collect(),
+            chosen_lsn: SINCE,
+            closed: true,
+            frozen: true,
+            ..v1::Group::default()
+        }]);
+        let mut compared = Comparison {
+            coverage: Coverage::Compared,
+            since: SINCE,
+            ..Comparison::default()
+        };
+        compared.lack(MOVED, missing_in(7));
+        let comparisons = Comparisons {
+            units: [1, 2, 4].map(|unit| (unit, compared.clone())).into(),
+            passes: [passed((1, &&[1, 2, 4][..]))].into(),
+            ..Comparisons::default()
+        };
+        let seen = Seen {
+            comparisons: &comparisons,
+            is_summed: true,
+            groups: &groups,
+            held: &HeldBytes::new(&groups, &members),
+            members: &members,
+            left: &BTreeSet::new(),
+        };
+        Repairing::default().look(0, &seen).findings[&7].whole_since == SINCE
+    };
+    assert!(changes(&[1, 2, 3], Dead, false));
+    assert!(changes(&[1, 3], Dead, false));
+    assert!(
+        changes(&[1, 3], Active, true),
+        "the next loss would be the last"
+    );
+    assert!(!changes(&[1, 2, 3], Active, true));
+    assert!(!changes(&[1, 3], Active, false));
+    assert!(!changes(&[3], Dead, false));
+}
+
+fn missing_in(group: u64) -> Lack {
+    Lack {
+        group,
+        copy: WHOLE,
+        made: 1,
+        crc32c: 0,
+        is_damaged: false,
+        read_again: None,
+    }
 }
 
 /// Writers leave a closed group within 20 seconds. The next primary does not give them this time again.
@@ -376,14 +430,7 @@ fn lists_of_unneeded_copies_follow_each_other() {
 /// Lost copies fill several lists. They stay reported, and the copies behind them are fetched.
 #[test]
 fn lists_of_missing_copies_follow_each_other() {
-    let lack = Lack {
-        group: 1,
-        copy: WHOLE,
-        made: 1,
-        crc32c: 0,
-        is_damaged: false,
-        read_again: None,
-    };
+    let lack = missing_in(1);
     let lost = 2 * LACKS_MAX as u64 + 7;
     let mut missing = BTreeSet::from_iter((0..2 * lost).map(|counter| (1, counter)));
     let (mut listed, mut pauses) = (Comparison::default(), 0);

@@ -24,6 +24,10 @@ pub(crate) struct Target<'a> {
     pub(crate) share: Option<&'a Share>,
 }
 
+const NONE_READABLE: &str = "No snapshot of the state can be read. If a primary runs, it takes new ones. Otherwise start \
+    a materializer that has its directory, or restore the units that had the snapshots. The last ways are a backup, and \
+    dfsctl offline log salvage";
+
 /// Fills `view` if it is empty.
 ///
 /// # Errors
@@ -93,6 +97,10 @@ pub(crate) async fn newest(
         }
     }
     if history.trim_lsn > 1 {
+        let failed = failed.map(|it| match it.is_data_loss() {
+            true => it.advice(NONE_READABLE),
+            false => it,
+        });
         return Err(failed.unwrap_or_else(|| {
             let why = format!("the log begins at LSN {}", history.trim_lsn);
             Refusal::new(Code::Trimmed, "the state at that time", why).at(history.trim_lsn)

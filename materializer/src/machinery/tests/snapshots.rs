@@ -315,3 +315,34 @@ fn a_group_with_nothing_but_a_snapshot_is_told_apart() {
         }
     });
 }
+
+/// Otherwise the next lost materializer would take the whole tree with it.
+#[test]
+fn snapshots_whose_units_are_lost_are_replaced() {
+    SimWorld::run(741, |world| async move {
+        let (mut cluster, _shelf) = cluster(&world, 0);
+        let node = cluster.start(1).await;
+        node.is("primary").await;
+        let mut client = node.client().await;
+        client.snapshot().await.unwrap();
+        let last = client.snapshot().await.unwrap().lsn;
+        let dead = v1::UnitRef {
+            live: false,
+            state: v1::UnitState::Dead as i32,
+            ..shelf::unit()
+        };
+        let other = v1::UnitRef {
+            unit_id: dead.unit_id + 1,
+            ..shelf::unit()
+        };
+        cluster.set_units(vec![dead, other]);
+        let mut known = Vec::new();
+        for _ in 0..2 {
+            node.env.sleep(Duration::from_secs(20)).await;
+            let rows = cluster.log.history().await.unwrap().snapshots;
+            known.push(Vec::from_iter(rows.iter().map(|row| row.lsn)));
+        }
+        assert!(known[0].len() == 2 && known[0][0] > last, "{known:?}");
+        assert_eq!(known[0], known[1], "two new ones are enough");
+    });
+}

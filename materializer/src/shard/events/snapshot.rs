@@ -4,6 +4,7 @@ use crate::failure::Failure;
 use crate::plan::control;
 use crate::shard::requests::{Answered, OpId, Work};
 use crate::shard::snapshots::{Due, Ended, Snapshots};
+use crate::shard::weak_snapshots::is_any_weak;
 use crate::shard::{Note, Shard, Task};
 use crate::state;
 use dfs_wire::v1::answer::Body;
@@ -22,9 +23,11 @@ impl<A> Shard<A> {
             || !members.units.is_empty() && rule.as_ref().is_some_and(|it| !has_room(it));
         let (policy, folded) = (&self.own.snapshots, &self.folded);
         let now_us = self.clocks.now_us;
+        let lost = &self.external.lost_of_snapshots;
+        let is_weak = || is_any_weak(folded, &known, members, lost, rule.as_ref());
         let due = self
             .snapshots
-            .look(policy, &known, folded, now_us, are_full)?;
+            .look(policy, &known, folded, now_us, are_full, is_weak)?;
         let keeps_log = self.snapshots.keeps_log(policy);
         match due {
             Some(Due::Take { frees }) => self.begin(Task::TakeSnapshot {

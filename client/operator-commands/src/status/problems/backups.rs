@@ -48,7 +48,8 @@ fn of_contents(report: &v1::ArchiveReport) -> Vec<Problem> {
         let what =
             format!("{name} lacks bytes that the cluster had lost before they were archived");
         let act = format!(
-            "write the files again or remove them; this names them: dfsctl backup verify {target}"
+            "write the files again or remove them; the problem ends with the first backup after their earlier versions \
+             are older than the retention; this names the current files: dfsctl backup verify {target}"
         );
         found.push(Problem::of(what).act(act));
     }

@@ -1,11 +1,13 @@
 //! Finds extents that units should hold but lack, or whose copies are damaged. The primary has compared them. Pure.
+use super::groups::{TAKE_ANOTHER, former_units_first};
 use super::{Problem, outdated, room};
 use crate::status::Seen;
 use dfs_cli::figures;
 use dfs_wire::v1::{self, UnitState};
 
 /// Names what has to be written again where nothing else brings it back.
-const WRITE_AGAIN: &str = "copy these files from their originals again; this command lists them: dfsctl fsck --unreadable";
+const WRITE_AGAIN: &str = "copy these files from their originals again, or from a backup, a mirror or the target of a \
+                           stream; this command lists them: dfsctl fsck --unreadable";
 
 pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
     let answers = seen.status.materializers.iter();
@@ -48,18 +50,19 @@ fn lost(seen: &Seen, unit: &v1::UnitRef, holdings: &v1::UnitHoldings) -> Option<
     );
     // The unit has a damaged extent, so its directory is not an older copy without it.
     let act = match holdings.missing.unwrap_or_default().extents {
-        0 => WRITE_AGAIN.into(),
+        0 => WRITE_AGAIN.to_owned(),
         _ => {
             let exchange = outdated::exchange(seen, unit);
             format!("{exchange}. In all other cases: {WRITE_AGAIN}")
         }
     };
+    let act = former_units_first(seen, act);
     Some(Problem::of(what).act(resume_first(seen, act)).loses())
 }
 
 /// Puts the end of a pause before other advice. An extent counts as lost if all its copies are damaged, but the repair
 /// can rebuild it if they are damaged in different blocks.
-pub(super) fn resume_first(seen: &Seen, act: String) -> String {
+fn resume_first(seen: &Seen, act: String) -> String {
     match room::is_repair_paused(seen) {
         true => format!(
             "first resume the repair, which may rebuild these extents from damaged copies: dfsctl job resume \
@@ -80,7 +83,7 @@ fn snapshot_lost(holdings: &v1::UnitHoldings) -> Option<Problem> {
     let what = format!(
         "unit {id} lacks {amount} of a snapshot (the saved state of a materializer), and no other unit has them"
     );
-    Some(Problem::of(what).act(super::groups::TAKE_ANOTHER))
+    Some(Problem::of(what).act(TAKE_ANOTHER))
 }
 
 /// Reports lost extents of earlier versions. They cannot be restored, and the retention ends them.

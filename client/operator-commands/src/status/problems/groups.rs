@@ -1,6 +1,6 @@
 //! Groups whose extents have too few copies. Those that lack the same are one problem, however many they are. Pure.
 use super::starting::has_just_started;
-use super::{Problem, awaited, disks, room, where_to_start};
+use super::{Problem, disks, room, where_to_start};
 use crate::status::{Seen, formats};
 use dfs_cli::figures;
 use dfs_wire::format::CHANGES_UNITS;
@@ -10,15 +10,15 @@ use std::collections::{BTreeMap, BTreeSet};
 /// More groups than this are counted, and not named.
 const NAMED_MAX: usize = 5;
 
-/// The last two snapshots are kept.
-pub(super) const TAKE_ANOTHER: &str = "take a new snapshot, so that new materializers can start from it: dfsctl \
-                                       log snapshot. Take a second one later: this problem then disappears";
+/// The last two snapshots are kept. Primaries of older builds do not replace them.
+pub(super) const TAKE_ANOTHER: &str = "the primary takes new snapshots, from which new materializers can start. If the \
+                                       problem remains, run this twice: dfsctl log snapshot --keep-log";
 
 /// The kinds of missing copies, the worst first, with the units that are concerned.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Lack {
     Lost(Vec<u64>),
-    /// The same, for a group that has only snapshots of the tree.
+    /// The same, for a group that had snapshots of the tree and no current file.
     SnapshotLost(Vec<u64>),
     /// The same, for a group that had only earlier versions of files. The last of them was current at this LSN.
     PastLost(Vec<u64>, u64),
@@ -27,6 +27,8 @@ enum Lack {
         away: Vec<u64>,
         has_live: bool,
     },
+    /// The same, for a group that has snapshots of the tree and no current file.
+    SnapshotAway(Vec<u64>),
     /// Only these units have it, and no repair is running.
     Copies {
         units: Vec<u64>,
@@ -34,8 +36,6 @@ enum Lack {
     },
     /// Only these units have it, and other units are fetching it.
     Copied(Vec<u64>),
-    /// The repair cannot end, because only these removed units may have some of the extents.
-    Awaits(Vec<u64>),
     /// Units are to be replaced, and those that copy the files are full. If there are none, no unit has enough room.
     NoSpace {
         full: Vec<u64>,
@@ -72,11 +72,16 @@ pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
                 Some(Lack::Lost(units)) if answer.snapshot_groups.contains(&group.group) => {
                     Lack::SnapshotLost(units)
                 }
+                Some(Lack::Unreadable { away, .. })
+                    if answer.snapshot_groups.contains(&group.group) =>
+                {
+                    Lack::SnapshotAway(away)
+                }
                 Some(Lack::Copies { .. }) if without_space(seen, answer, group).is_some() => {
                     continue;
                 }
                 Some(Lack::Copies { units, .. }) if !group.next_unit_ids.is_empty() => {
-                    awaited::removed_units(seen, group).map_or(Lack::Copied(units), Lack::Awaits)
+                    Lack::Copied(units)
                 }
                 Some(lack) => lack,
                 None => continue,
@@ -117,7 +122,7 @@ fn past_lost(seen: &Seen, primary: &v1::MaterializerStatusAnswer) -> Vec<(Lack, 
 }
 
 /// Units of the group that still belong to the cluster, whether they are there or not.
-pub(super) fn left(seen: &Seen, units: &[u64]) -> Vec<u64> {
+fn left(seen: &Seen, units: &[u64]) -> Vec<u64> {
     let is_left = |id: &u64| {
         let mut units = seen.status.units.iter().map(|(unit, _)| unit);
         units.any(|unit| unit.unit_id == *id && unit.state() != UnitState::Dead)
@@ -135,7 +140,7 @@ fn earlier(seen: &Seen) -> Vec<Problem> {
     let losses = losses.filter(|(_, loss)| loss.extents > 0 && !loss.unjudged);
     let found = losses.filter_map(|(id, loss)| {
         let groups = primary.groups.iter();
-        let own = groups.filter(|group| left(seen, &group.unit_ids) == [*id]);
+        let own = groups.filter(|it| it.to_read() == 1 && left(seen, &it.unit_ids) == [*id]);
         let own: Vec<&v1::Group> = own.collect();
         let had = own
             .iter()
@@ -157,13 +162,30 @@ fn earlier(seen: &Seen) -> Vec<Problem> {
 }
 
 /// Returns the command for the first of these units that was removed and has returned with its data.
-pub(super) fn restore_returned(seen: &Seen, units: &[u64]) -> Option<String> {
+fn restore_returned(seen: &Seen, units: &[u64]) -> Option<String> {
     let mut known = seen.status.units.iter().map(|(unit, _)| unit);
     let unit = known.find(|unit| unit.returned && units.contains(&unit.unit_id))?;
     let id = unit.unit_id;
     Some(format!(
         "unit {id} is back with its data: dfsctl node restore unit/{id}"
     ))
+}
+
+/// Puts the return of units before other advice about lost extents. No group names a unit that was replaced, so each counts.
+pub(super) fn former_units_first(seen: &Seen, act: String) -> String {
+    let units = seen.status.units.iter().map(|(unit, _)| unit);
+    let absent = units.filter(|unit| !unit.live || unit.state() == UnitState::Dead);
+    let absent = Vec::from_iter(absent.map(|unit| unit.unit_id));
+    if absent.is_empty() {
+        return act;
+    }
+    let first = restore_returned(seen, &absent).unwrap_or_else(|| {
+        format!(
+            "units {absent:?} may have these extents: start those whose directories still exist, and take removed ones \
+             back with dfsctl node restore"
+        )
+    });
+    format!("{first}. If the problem remains: {act}")
 }
 
 fn bring_back(seen: &Seen, holder: u64, units: &[u64]) -> String {
@@ -211,7 +233,11 @@ fn lack(seen: &Seen, group: &v1::Group, is_short: bool) -> Option<Lack> {
     // So many further units may fail before files cannot be read.
     let spare = there.saturating_sub(needed);
     match () {
-        () if left.len() < needed => Some(Lack::Lost(units)),
+        () if left.len() < needed => {
+            // With erasure coding, some units may be left. Restoring one of these would not help.
+            units.retain(|id| !left.contains(id));
+            Some(Lack::Lost(units))
+        }
         () if there < needed => Some(Lack::Unreadable {
             away: left.into_iter().filter(|id| !is_live(&id)).collect(),
             has_live: there > 0,
@@ -250,7 +276,7 @@ fn back_or_again(seen: &Seen, units: &[u64]) -> String {
     format!(
         "if the directory of one of them still exists, start its process with it, and then dfsctl node restore \
          unit/{first}; if not, copy the files from their originals again with dfsctl put or dfsctl sync, which \
-         skip complete files; check each branch with dfsctl fsck BRANCH:/; this command lists the lost ones: dfsctl fsck --unreadable"
+         skip complete files; a backup, a mirror or the target of a stream may have them too; check each branch with dfsctl fsck BRANCH:/; this command lists the lost ones: dfsctl fsck --unreadable"
     )
 }
 
@@ -270,6 +296,17 @@ fn unreadable(seen: &Seen, named: &str, away: &[u64], has_live: bool) -> Problem
     Problem::of(what).act(act).stops_some()
 }
 
+fn snapshot_away(seen: &Seen, named: &str, away: &[u64]) -> Problem {
+    let what = format!(
+        "a snapshot (the saved state of a materializer) in {named} cannot be read, so new materializers may not start: {}",
+        are_away(away)
+    );
+    let start = start_again(seen, away);
+    let act =
+        format!("{start}; if that takes long, run this twice: dfsctl log snapshot --keep-log");
+    Problem::of(what).act(act)
+}
+
 fn problem(seen: &Seen, lack: &Lack, ids: &BTreeSet<u64>) -> Problem {
     let (one, named) = (ids.len() == 1, named(ids));
     let (is, it) = if one { ("is", "it") } else { ("are", "them") };
@@ -279,7 +316,7 @@ fn problem(seen: &Seen, lack: &Lack, ids: &BTreeSet<u64>) -> Problem {
             .loses(),
         Lack::SnapshotLost(units) => {
             let what = format!(
-                "{named} {is} lost: units {units:?} had {it}, and there was only a snapshot in {it} (the saved state of a materializer)"
+                "{named} {is} lost: units {units:?} had {it}, and there was a snapshot in {it} (the saved state of a materializer), but no current file"
             );
             Problem::of(what).act(TAKE_ANOTHER)
         }
@@ -293,6 +330,7 @@ fn problem(seen: &Seen, lack: &Lack, ids: &BTreeSet<u64>) -> Problem {
             Problem::of(what).act(restore_returned(seen, units).unwrap_or_default())
         }
         Lack::Unreadable { away, has_live } => unreadable(seen, &named, away, *has_live),
+        Lack::SnapshotAway(away) => snapshot_away(seen, &named, away),
         Lack::Copies { units, spare } => {
             let what = format!(
                 "{named} {is} under-replicated: only units {units:?} have {it}; {}",
@@ -310,7 +348,6 @@ fn problem(seen: &Seen, lack: &Lack, ids: &BTreeSet<u64>) -> Problem {
         Lack::Copied(units) => Problem::of(format!(
             "{named} {is} under-replicated: units {units:?} have {it}, and others copy the files"
         )),
-        Lack::Awaits(removed) => awaited::problem(seen, removed, &named, ids),
         Lack::NoSpace { full } => no_space(seen, full, &named, ids),
         Lack::Away {
             units,

@@ -1,5 +1,5 @@
 //! Finds the problems of the materializers of a mirror, which has no primary.
-use super::{Problem, disks, unwell};
+use super::{Problem, disks, groups, unwell};
 use crate::status::{Seen, mirror};
 use dfs_cli::{figures, quote};
 use dfs_wire::roles::RoleName;
@@ -61,9 +61,11 @@ pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
         let extents = figures::count(report.lost_extents, "extent", "extents");
         let what = format!("the mirror {name} lacks {extents} that had no intact copy");
         let verify = format!("dfsctl repl verify {name}");
-        let act =
-            format!("find the files: {verify}; fetch and count them again: {verify} --repair");
-        found.push(Problem::of(what).act(act));
+        let act = format!(
+            "find the files: {verify}; if there are none, only earlier versions lack bytes, and count until they are older \
+             than the retention; fetch and count them again: {verify} --repair"
+        );
+        found.push(Problem::of(what).act(groups::former_units_first(seen, act)));
     } else if mirror::has_damaged_copies(status) {
         let what = format!("the mirror {name} has damaged copies");
         found.push(Problem::of(what).act(format!(

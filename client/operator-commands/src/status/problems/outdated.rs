@@ -45,7 +45,7 @@ pub(super) fn exchange(seen: &Seen, unit: &v1::UnitRef) -> String {
         }
     };
     format!(
-        "only if {dir} was restored from a backup or a copy: look for a newer copy of it, never an older one. If there is \
+        "only if the directory {dir} was put back from a copy: look for a newer copy of it, never an older one. If there is \
          one, {first}stop the process at {address}, move {dir} aside and keep it, put the newer copy in its place, and \
          start the process again"
     )

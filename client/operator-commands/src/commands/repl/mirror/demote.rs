@@ -44,6 +44,10 @@ pub(crate) async fn run(call: &Call, mut args: CreateArgs) -> Outcome {
     let name = &successor.name;
     args.keep_limit_of(&successor);
     mirror.bytes_per_s = args.bytes_per_s();
+    let status = Box::pin(peer.fs.status()).await;
+    let status = status.map_err(|refusal| unusable(&peer.address, refusal))?;
+    note_weak_mirror(call, &status, name);
+    let lacks_files = knows_damage(&status);
     Box::pin(note_obstacles(call, &own, &peer, &successor, &args)).await?;
     if call.options.dry_run {
         return args.report(call, "MirrorDemoted", has_lsn, "");
@@ -66,15 +70,7 @@ pub(crate) async fn run(call: &Call, mut args: CreateArgs) -> Outcome {
     };
     let done = format!("the peer has all records up to lsn {lsn}, and ");
     args.report(call, "MirrorDemoted", lsn, &done)?;
-    if !behind.is_empty() {
-        call.messages.note(&format!(
-            "warning: these may lack the last changes, and cannot get them after the promotion: {}\n  \
-             do: if they need them, go back here with dfsctl repl promote {}, let them catch up, and demote again; \
-             the cluster stays in safe mode until dfsctl safemode leave",
-            behind.join(" "),
-            args.name
-        ));
-    }
+    note_way_back(call, &args.name, &behind, lacks_files.then_some(name));
     call.messages.note(&format!(
         "neither cluster accepts changes now\n  do: run on the peer: dfsctl repl promote {name}"
     ));
@@ -90,6 +86,29 @@ pub(crate) async fn run(call: &Call, mut args: CreateArgs) -> Outcome {
     Ok(())
 }
 
+/// Says how to make up for what the promotion would leave behind. `damaged` is the name of a mirror that lacks files.
+fn note_way_back(call: &Call, own: &str, behind: &[String], damaged: Option<&String>) {
+    let go_back = |and: &str| {
+        format!(
+            "go back here with dfsctl repl promote {own}, {and}, and demote again; the cluster stays in safe mode until \
+             dfsctl safemode leave"
+        )
+    };
+    if !behind.is_empty() {
+        call.messages.note(&format!(
+            "warning: these may lack the last changes, and cannot get them after the promotion: {}\n  do: if they need them, {}",
+            behind.join(" "),
+            go_back("let them catch up")
+        ));
+    }
+    if let Some(name) = damaged {
+        call.messages.warning(&format!(
+            "warning: files that the peer lacks stay unreadable there after its promotion\n  do: if this cluster has them, {}",
+            go_back(&format!("run dfsctl repl verify {name} --repair on the peer"))
+        ));
+    }
+}
+
 /// Prints what the user should know before the question. `successor` has the settings of the peer.
 async fn note_obstacles(
     call: &Call,
@@ -98,9 +117,6 @@ async fn note_obstacles(
     successor: &v1::Mirror,
     args: &CreateArgs,
 ) -> Outcome {
-    let status = Box::pin(peer.fs.status()).await;
-    let status = status.map_err(|refusal| unusable(&peer.address, refusal))?;
-    note_weak_mirror(call, &status, &successor.name);
     let pins = own.fs.pins(NamedPinKind::Unspecified).await?;
     note_other_mirrors(call, &pins.value, &successor.name, args);
     note_limits(call, &pins.value, successor, args);
@@ -142,8 +158,8 @@ fn note_weak_mirror(call: &Call, status: &Status, name: &str) {
         ));
     }
     if knows_damage(status) {
-        call.messages.note(&format!(
-            "the mirror has damaged or missing copies of files, and cannot fetch them from here afterwards\n  do: first run on the peer: dfsctl repl verify {name} --repair"
+        call.messages.warning(&format!(
+            "warning: the mirror has damaged or missing copies of files, and cannot fetch them from here afterwards\n  do: first run on the peer: dfsctl repl verify {name} --repair"
         ));
     }
     if let Some(lack) = report(status).and_then(lack_of_units) {

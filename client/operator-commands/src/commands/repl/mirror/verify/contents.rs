@@ -254,7 +254,9 @@ impl Reader<'_> {
         self.call.failed(&Failure {
             exit: Exit::Violation,
             what: format!("cannot read {}/{path}{}", place.prefix, place.suffix),
-            advice: format!("Fetch it from the source again: dfsctl repl verify {name} --repair"),
+            advice: format!(
+                "If the source has lost it too, write it there again. Otherwise fetch it: dfsctl repl verify {name} --repair"
+            ),
             ..Failure::from(refusal)
         });
     }
