@@ -4,6 +4,8 @@ use dfs_env::Env;
 use dfs_rpc::caller::Caller;
 use dfs_rpc::roles::Connector;
 use dfs_wire::v1::UnitState;
+use dfs_wire::v1::admin_answer::Answer;
+use dfs_wire::v1::admin_request::Op;
 use dfs_wire::v1::scan_item::Item;
 use dfs_wire::{Code, Refusal, v1};
 use futures::StreamExt;
@@ -88,6 +90,30 @@ async fn remove(operator: &Arc<dyn Connector>, unit_id: u64) -> Result<(), Refus
         .remove_unit(Caller::own(), asked)
         .await;
     removed.map(drop)
+}
+
+/// Removes a unit that is away, together with all that only it has.
+pub(crate) async fn give_up(operator: &Arc<dyn Connector>, unit_id: u64) -> Result<(), Refusal> {
+    let loss = administer(operator, Op::UnitLoss(v1::UnitLossRequest { unit_id })).await?;
+    let Some(Answer::UnitLoss(loss)) = loss.answer else {
+        unreachable!("the sequencer has the same build");
+    };
+    let asked = v1::RemoveUnitRequest {
+        unit_id,
+        lost: true,
+        give_up: loss.name,
+    };
+    let sequencer = operator.sequencer().await?;
+    sequencer.remove_unit(Caller::own(), asked).await.map(drop)
+}
+
+pub(crate) async fn administer(
+    operator: &Arc<dyn Connector>,
+    op: Op,
+) -> Result<v1::AdminAnswer, Refusal> {
+    let (sequencer, op) = (operator.sequencer().await?, Some(op));
+    let asked = v1::AdminRequest { op };
+    sequencer.administer(Caller::own(), asked).await
 }
 
 /// Asks until the unit is draining. `leave` waits for the end of the drain.

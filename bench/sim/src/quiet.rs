@@ -311,6 +311,22 @@ impl Processes {
         }
     }
 
+    /// Removes a unit that is away, and accepts the loss. Repeats this until the sequencer accepts it.
+    pub async fn give_up(&self, unit_id: u64) {
+        let operator = self.cluster.outsider(&self.env, "operator");
+        while leaving::give_up(&operator, unit_id).await.is_err() {
+            self.sleep(FORMAT_TICK).await;
+        }
+    }
+
+    /// Takes a removed unit back.
+    pub async fn restore(&self, unit_id: u64) {
+        let operator = self.cluster.outsider(&self.env, "operator");
+        let op = v1::admin_request::Op::RestoreUnit(v1::RestoreUnit { unit_id });
+        let restored = leaving::administer(&operator, op).await;
+        restored.unwrap_or_else(|refusal| panic!("{refusal}"));
+    }
+
     /// Returns which unit does not have an extent of a file, although the extent's group has the unit.
     /// A file that cannot be located is reported too.
     pub async fn lacking(&self, fs: &Fs, path: &str) -> Option<String> {

@@ -148,7 +148,7 @@ impl<'a> Units<'a> {
     }
 
     /// Returns whether other units take the place of this one because it is not there (FOLD-B16).
-    pub(crate) fn is_lost(&self, id: u64) -> bool {
+    fn is_lost(&self, id: u64) -> bool {
         self.is_gone(id) || self.by_id.get(&id).is_some_and(|unit| unit.long_away)
     }
 

@@ -248,7 +248,7 @@ pub(super) fn due(
     }
     let known = groups.iter().filter(|group| group.closed);
     let known = known.filter_map(|group| Some((group, findings.get(&group.group)?)));
-    // Unreadable extents cannot be copied either.
+    // Unreadable extents cannot be copied either. But units that were chosen earlier may have them.
     let is_readable = |(group, finding): &(&v1::Group, &Finding)| {
         let is_whole = group.chosen_lsn > 0 && finding.whole_since == group.chosen_lsn;
         is_whole || units.to_spare(group) >= 0

@@ -24,12 +24,14 @@ pub(crate) fn is_any_weak(
         needs.map_or(0, |it| it.units - it.to_read)
     };
     let units = Units::new(members);
+    // With too few units, a new snapshot would not get its whole redundancy either.
+    let wanted = survives(rule.filter(|it| units.allow_complete(it)));
     for id in BTreeSet::from_iter(extents().map(|it| it.group)) {
         let Some(group) = state::group(folded, id)? else {
             continue;
         };
         let is_lost = !members.units.is_empty() && units.to_spare(&group) < 0;
-        if is_lost || survives(group.redundancy.as_ref()) < survives(rule) {
+        if is_lost || survives(group.redundancy.as_ref()) < wanted {
             return Ok(true);
         }
     }
@@ -50,13 +52,24 @@ mod tests {
             extents: vec![extent],
             ..v1::SnapshotTaken::default()
         }];
+        let unit = |unit_id| v1::UnitRef {
+            unit_id,
+            live: true,
+            state: v1::UnitState::Active.into(),
+            ..v1::UnitRef::default()
+        };
+        let members = v1::Members {
+            units: (1..=4).map(unit).collect(),
+            ..v1::Members::default()
+        };
         let is_weak = |lost: &[ExtentKey], rule| {
-            let (members, rule) = (v1::Members::default(), v1::Redundancy::by_name(rule).ok());
+            let rule = v1::Redundancy::by_name(rule).ok();
             let lost = lost.iter().copied().collect();
             is_any_weak(alone.snapshot(), &known, &members, &lost, rule.as_ref()).unwrap()
         };
         assert!(!is_weak(&[(id.session, id.counter + 1)], "replicated-1"));
         assert!(is_weak(&[(id.session, id.counter)], "replicated-1"));
         assert!(is_weak(&[], "replicated-4"));
+        assert!(!is_weak(&[], "replicated-5"));
     }
 }

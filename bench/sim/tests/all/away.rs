@@ -116,6 +116,31 @@ fn a_unit_that_returns_during_the_repair_keeps_its_place_and_fetches_what_it_lac
     });
 }
 
+/// Only the removed unit has the files. Their groups change anyway, and get the files back after it is restored.
+#[test]
+fn a_removed_unit_is_a_source_after_others_have_taken_its_place() {
+    quiet_from(SEED, 4, |processes, [writer, reader, _]| async move {
+        let unit_id = processes.unit_id(0).unwrap();
+        processes.crash_units(&[3]);
+        processes.sleep(A_WHILE).await;
+        put_all(&processes, &writer).await;
+        processes.crash_units(&[0]);
+        processes.lose_extents(1);
+        processes.lose_extents(2);
+        processes.start_units(&[3]);
+        processes.sleep(A_WHILE).await;
+        processes.give_up(unit_id).await;
+        processes.sleep(A_MINUTE).await;
+        assert!(!is_used(&processes, unit_id).await);
+        assert!(files_can_be_read(&reader).await.is_err());
+        processes.restore(unit_id).await;
+        processes.start_units(&[0]);
+        processes.sleep(A_MINUTE).await;
+        files_are_whole(&processes, &reader).await.unwrap();
+        files_can_be_read(&reader).await.unwrap();
+    });
+}
+
 /// A switch has failed: units that leave together are not replaced.
 #[test]
 fn units_that_leave_together_keep_their_places() {

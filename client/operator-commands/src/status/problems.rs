@@ -1,6 +1,5 @@
 //! Finds the problems of a cluster: whether they stop reads or writes, and what a person can do.
 //!
-//! - `awaited.rs`: repairs that wait for a removed unit
 //! - `clocks.rs`: processes with wrong clocks
 //! - `digests.rs`: materializers whose states differ
 //! - `disks.rs`: full disks of sequencers

@@ -267,21 +267,16 @@ struct Lacking(BTreeMap<(u64, u64), Left>);
 impl Lacking {
     fn new(comparisons: &Comparisons, groups: &Groups, members: &v1::Members) -> Lacking {
         let units = Units::new(members);
-        let changing = groups.iter().filter(|it| !it.next_unit_ids.is_empty());
-        let changing: BTreeMap<u64, (&v1::Group, i64)> = changing
-            .map(|group| (group.group, (group, units.to_spare(group))))
-            .collect();
+        // Waiting for a Dead unit would delay the repair of all files of the group. If it is restored, its copies are still
+        // fetched (FOLD-B11).
+        let is_awaited = |unit: u64| !units.is_gone(unit);
         let holders = Holders::new(comparisons, groups);
         let mut lacking = BTreeMap::<_, Left>::new();
         for (unit, compared) in &comparisons.units {
             for (id, lack) in &compared.lacks {
-                let Some(&(group, to_spare)) = changing.get(&lack.group) else {
+                let group = groups.get(lack.group);
+                let Some(group) = group.filter(|it| groups.is_joining(it.group, *unit)) else {
                     continue;
-                };
-                // Waiting delays the repair of all files of the group. If the unit returns, its copies are still fetched (FOLD-B11).
-                let is_awaited = |unit: u64| match to_spare {
-                    0 => !units.is_lost(unit),
-                    _ => !units.is_gone(unit),
                 };
                 let can_copy = || {
                     let others = holders.others(*id, lack.group, *unit);
@@ -291,9 +286,7 @@ impl Lacking {
                     let own_doubt = lack.is_damaged && !lack.is_surely_damaged(group.chosen_lsn);
                     own_doubt || holders.in_doubt(*id, lack.group).any(is_awaited)
                 };
-                let is_joining = groups.is_joining(group.group, *unit);
-                // An unreadable group keeps its units, because they show where its files are.
-                if is_joining && (to_spare < 0 || can_copy() || may_have()) {
+                if can_copy() || may_have() {
                     let left = lacking.entry((*unit, lack.group)).or_default();
                     add(&mut left.amount, lack.copy.length);
                     left.disk_bytes += disk_bytes(lack.copy.length);

@@ -317,13 +317,9 @@ fn a_lost_extent_does_not_keep_the_other_files_short_of_copies() {
     };
     assert!(changes(&[1, 2, 3], Dead, false));
     assert!(changes(&[1, 3], Dead, false));
-    assert!(
-        changes(&[1, 3], Active, true),
-        "the next loss would be the last"
-    );
-    assert!(!changes(&[1, 2, 3], Active, true));
+    assert!(changes(&[3], Dead, false), "unit 4 has all other extents");
+    assert!(!changes(&[1, 3], Active, true));
     assert!(!changes(&[1, 3], Active, false));
-    assert!(!changes(&[3], Dead, false));
 }
 
 fn missing_in(group: u64) -> Lack {

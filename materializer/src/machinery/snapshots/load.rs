@@ -24,9 +24,9 @@ pub(crate) struct Target<'a> {
     pub(crate) share: Option<&'a Share>,
 }
 
-const NONE_READABLE: &str = "No snapshot of the state can be read. If a primary runs, it takes new ones. Otherwise start \
-    a materializer that has its directory, or restore the units that had the snapshots. The last ways are a backup, and \
-    dfsctl offline log salvage";
+const UNREADABLE: &str = "If a primary runs, take a new snapshot: dfsctl log snapshot --keep-log. Otherwise start a \
+    materializer that has its directory, or restore the units that had the snapshot. As a last resort, restore a backup \
+    or see dfsctl offline log salvage --help";
 
 /// Fills `view` if it is empty.
 ///
@@ -98,7 +98,7 @@ pub(crate) async fn newest(
     }
     if history.trim_lsn > 1 {
         let failed = failed.map(|it| match it.is_data_loss() {
-            true => it.advice(NONE_READABLE),
+            true => it.advice(UNREADABLE),
             false => it,
         });
         return Err(failed.unwrap_or_else(|| {

@@ -63,7 +63,7 @@ pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
         let verify = format!("dfsctl repl verify {name}");
         let act = format!(
             "find the files: {verify}; if there are none, only earlier versions lack bytes, and count until they are older \
-             than the retention; fetch and count them again: {verify} --repair"
+             than the retention and the mirror has passed them; fetch and count them again: {verify} --repair"
         );
         found.push(Problem::of(what).act(groups::former_units_first(seen, act)));
     } else if mirror::has_damaged_copies(status) {
