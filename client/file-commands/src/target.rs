@@ -104,7 +104,10 @@ pub(crate) async fn same_cluster(
     if are_in_one_cluster(call, from, to).await? {
         return Ok(());
     }
-    let what = format!("{} and {} are in different clusters", from.typed, to.typed);
+    let what = format!(
+        "the paths {} and {} are in different clusters",
+        from.typed, to.typed
+    );
     let why = "entries can only be moved or copied within one cluster";
     Err(Failure::usage(
         what,

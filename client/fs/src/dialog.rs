@@ -15,6 +15,7 @@ mod routes;
 mod silence;
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -91,6 +92,22 @@ impl Dialog {
 
     pub(crate) fn deadline(&self) -> Instant {
         self.env.now() + self.config.timeout
+    }
+
+    /// Returns a new deadline if this process was stopped, as by Ctrl-Z. No wait lasts this far beyond its deadline.
+    pub(crate) fn after_stop(&self, deadline: Instant) -> Option<Instant> {
+        let was_stopped = self.env.now() > deadline + 2 * self.config.attempt_timeout;
+        was_stopped.then(|| self.deadline())
+    }
+
+    /// Waits until the deadline, or until a new one if this process was stopped.
+    pub(crate) async fn within<F: Future>(&self, deadline: Instant, work: F) -> Option<F::Output> {
+        let mut work = pin!(work);
+        if let Ok(done) = self.env.timeout(self.left(deadline), &mut work).await {
+            return Some(done);
+        }
+        let left = self.left(self.after_stop(deadline)?);
+        self.env.timeout(left, work).await.ok()
     }
 
     pub(crate) fn left(&self, deadline: Instant) -> Duration {

@@ -224,19 +224,14 @@ impl Session {
             let found = state.wait_for(|state| state.generation > generation).await;
             found.ok().and_then(|state| state.granted.clone())
         };
-        match self
-            .dialog
-            .env
-            .timeout(self.dialog.left(deadline), granted)
-            .await
-        {
-            Ok(Some(granted)) => granted,
-            Ok(None) => Err(Refusal::new(
+        match self.dialog.within(deadline, granted).await {
+            Some(Some(granted)) => granted,
+            Some(None) => Err(Refusal::new(
                 Code::Unavailable,
                 "the session",
                 "it is closed",
             )),
-            Err(_) => Err(self.trouble()),
+            None => Err(self.trouble()),
         }
     }
 

@@ -6,7 +6,7 @@ use dfs_cli::failure::Outcome;
 use dfs_cli::figures;
 use dfs_cli::wrote::Wrote;
 use dfs_cli::{Call, ResolvedAddress};
-use dfs_fs::{AppendOptions, Committed, Refusal, Source, WriteOptions};
+use dfs_fs::{AppendOptions, Committed, Refusal, Source};
 use serde_json::json;
 use std::ffi::OsString;
 
@@ -84,19 +84,15 @@ async fn append_at(
     if_size: Option<u64>,
     create: bool,
 ) -> Outcome<Committed> {
-    let missing = create && place.fs.find(&place.at, place.when).await?.is_none();
-    if missing {
-        let options = WriteOptions {
-            create_only: true,
-            ..WriteOptions::default()
-        };
-        return Ok(place.fs.write(&place.at, source, options).await?);
-    }
     let options = AppendOptions {
         if_size,
         ..AppendOptions::default()
     };
-    let appended = place.fs.append(&place.at, source, options).await;
+    let fs = &place.fs;
+    if create && fs.find(&place.at, place.when).await?.is_none() {
+        return Ok(fs.create_or_append(&place.at, source, options).await?);
+    }
+    let appended = fs.append(&place.at, source, options).await;
     appended.map_err(|refusal: Refusal| {
         let mut failure = dfs_cli::Failure::from(refusal);
         if failure.exit == Exit::NotFound {

@@ -70,7 +70,7 @@ impl Dialog {
     }
 
     async fn read_with(&self, op: Op, patience: Patience) -> Result<v1::Answer, Refusal> {
-        let mut pauses = Pauses::default();
+        let (mut pauses, mut was_stopped) = (Pauses::default(), false);
         let mut reading = Reading {
             attempts: Attempts::default(),
             shard: CONTROL_SHARD,
@@ -83,7 +83,15 @@ impl Dialog {
             lost_at: BTreeSet::new(),
         };
         loop {
-            let (refusal, address) = match self.read_once(op.clone(), &mut reading).await {
+            let answered = self.read_once(op.clone(), &mut reading).await;
+            if answered.is_err()
+                && !was_stopped
+                && let Some(deadline) = self.after_stop(reading.deadline)
+            {
+                (reading.deadline, was_stopped) = (deadline, true);
+                continue;
+            }
+            let (refusal, address) = match answered {
                 Ok(answer) => return Ok(answer),
                 Err(Unanswered::Refused(refusal, address)) => (refusal, address),
                 Err(Unanswered::TimeIsUp(refusal)) => return Err(refusal),

@@ -10,7 +10,7 @@ use crate::fs::Fs;
 use crate::ops::gather;
 use crate::ops::policy::Storage;
 use crate::ops::stat::ExtentsAt;
-use crate::ops::write::{For, Source};
+use crate::ops::write::{For, Source, WriteOptions};
 use crate::when::When;
 
 /// The number of attempts. If other clients replace a file this often while it is appended to or truncated, the
@@ -41,13 +41,48 @@ impl Fs {
         self.as_one("append", appending).await
     }
 
+    /// Makes a file with these bytes. If another client has made it first, they are appended to that file.
+    pub async fn create_or_append(
+        &self,
+        at: &Address,
+        source: Source,
+        options: AppendOptions,
+    ) -> Result<Committed, Refusal> {
+        let (fs, purpose) = (self.clone().for_upload(), For::New(None));
+        let appending = Box::pin(async {
+            let content = fs.store(at, source, options.size, purpose).await?;
+            let new = WriteOptions {
+                create_only: true,
+                ..WriteOptions::default()
+            };
+            let mut creator = fs.for_mode(None);
+            creator.copies_owners = false;
+            match Box::pin(creator.commit_stored(at, content.clone(), new, purpose)).await {
+                Err(refusal) if refusal.code() == Code::Exists => {
+                    Box::pin(fs.join_stored(at, content, options)).await
+                }
+                created => created,
+            }
+        });
+        self.as_one("append", appending).await
+    }
+
     async fn store_and_join(
         &self,
         at: &Address,
         source: Source,
         options: AppendOptions,
     ) -> Result<Committed, Refusal> {
-        let mut content = self.store(at, source, options.size, For::Existing).await?;
+        let content = self.store(at, source, options.size, For::Existing).await?;
+        self.join_stored(at, content, options).await
+    }
+
+    async fn join_stored(
+        &self,
+        at: &Address,
+        mut content: v1::Content,
+        options: AppendOptions,
+    ) -> Result<Committed, Refusal> {
         let tries = if options.one_record { 1 } else { TRIES_MAX };
         let is_short = content.size < gather::SHORT_BYTES && !self.dry_run;
         if tries > 1 && is_short {

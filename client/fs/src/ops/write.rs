@@ -108,6 +108,16 @@ impl Fs {
         purpose: For,
     ) -> Result<Committed, Refusal> {
         let content = self.store(at, source, options.size, purpose).await?;
+        self.commit_stored(at, content, options, purpose).await
+    }
+
+    pub(super) async fn commit_stored(
+        &self,
+        at: &Address,
+        content: v1::Content,
+        options: WriteOptions,
+        purpose: For,
+    ) -> Result<Committed, Refusal> {
         let is_guess = self.shared.session.unopened_grant().is_some() && !content.inline.is_empty();
         let mode = match options.create_only {
             true => v1::CommitMode::Create,

@@ -29,6 +29,9 @@ const AVOIDED_FOR: Duration = Duration::from_millis(500);
 /// The same after it has not answered at all, because each further try would cost a whole timeout.
 const SILENT_AVOIDED_FOR: Duration = Duration::from_secs(10);
 
+const STORE_AGAIN: &str = "Send these bytes again. They were discarded because the client was stopped or cut off for too \
+                           long, and this change was not made";
+
 impl Session {
     /// `what` names the object in refusals made here. With `only`, the mutation is never sent in another session.
     pub(crate) async fn mutate(
@@ -53,7 +56,7 @@ impl Session {
         mut op: Op,
         only: Option<u64>,
     ) -> Result<Committed, Refusal> {
-        let deadline = self.dialog.deadline();
+        let mut deadline = self.dialog.deadline();
         let noted = self.journal.as_ref().map(|it| (it, step_of(&op)));
         match noted.as_ref().map(|(journal, step)| journal.recall(step)) {
             Some(Fate::Made(committed)) => return Ok(committed),
@@ -95,11 +98,12 @@ impl Session {
                 Outcome::Unknown(why) => return Err(unknown(what, &mutation.op, &why)),
                 // No attempt was accepted, so the mutation is sent again under a new session.
                 Outcome::SessionGone(generation, refusal) => {
+                    deadline = mutation.deadline;
                     grant = Box::pin(self.newer_than(generation, deadline)).await?;
                     if mutation.unopened.is_none() && grant.nonce == mutation.nonce {
                         // The missing session is another one: the session under which the extents were stored
                         // (FOLD-S4).
-                        return Err(refusal);
+                        return Err(refusal.advice(STORE_AGAIN));
                     }
                     op = mutation.op;
                 }
@@ -176,8 +180,7 @@ impl Session {
     }
 
     async fn begin(&self, grant: &Grant, op: Op, deadline: Instant) -> Result<Mutation, Refusal> {
-        let left = self.dialog.left(deadline);
-        let Ok(slot) = self.dialog.env.timeout(left, grant.slots.take()).await else {
+        let Some(slot) = self.dialog.within(deadline, grant.slots.take()).await else {
             let why = "too many earlier changes of this client are not finished yet";
             return Err(Refusal::new(Code::Unavailable, "the change", why));
         };
@@ -198,6 +201,7 @@ impl Session {
             opened: None,
             attempt: 0,
             deadline,
+            was_stopped: false,
             heard: FuturesUnordered::new(),
             sent: 0,
             unanswered: false,
@@ -251,6 +255,8 @@ struct Mutation {
     opened: Option<Opened>,
     attempt: u32,
     deadline: Instant,
+    /// The deadline was renewed after a stop of this process, which is done once.
+    was_stopped: bool,
     heard: FuturesUnordered<BoxFuture<'static, Heard>>,
     /// The number of attempts that may have arrived.
     sent: u32,
@@ -263,12 +269,14 @@ struct Mutation {
 impl Mutation {
     async fn run(&mut self, session: &Session, mut grant: Grant) -> Outcome {
         loop {
+            self.allow_for_stop();
             let address = self.send(&grant);
             let refusal = match self.listen(&address).await {
                 Ok(committed) => return Outcome::Committed(committed),
                 Err(refusal) => refusal,
             };
             let code = refusal.code();
+            self.allow_for_stop();
             if self.reroute(code) && !self.dialog.left(self.deadline).is_zero() {
                 continue;
             }
@@ -305,6 +313,14 @@ impl Mutation {
                     Err(refusal) => return self.give_up(refusal),
                 };
             }
+        }
+    }
+
+    fn allow_for_stop(&mut self) {
+        if !self.was_stopped
+            && let Some(deadline) = self.dialog.after_stop(self.deadline)
+        {
+            (self.deadline, self.was_stopped) = (deadline, true);
         }
     }
 

@@ -368,6 +368,38 @@ async fn where_only_names_are_looked_at_another_entry_is_not_taken_for_it() {
     assert_eq!(cluster.state.lock().namespace.mutations, mutations);
 }
 
+#[tokio::test]
+async fn a_client_that_loses_the_race_for_a_new_file_appends_to_it() {
+    let cluster = Cluster::new();
+    let (fs, path) = (cluster.fs().await, at("/f"));
+    for line in ["one ", "two"] {
+        let options = dfs_fs::AppendOptions::default();
+        let done = fs.create_or_append(&path, source_of(line), options);
+        done.await.unwrap();
+    }
+    assert_eq!(read(&fs, "/f", None).await, "one two");
+}
+
+/// The clock jumps while a request is under way, as after Ctrl-Z.
+#[tokio::test(start_paused = true)]
+async fn requests_are_sent_again_after_a_stop_of_the_client() {
+    let cluster = Cluster::new();
+    let (fs, path) = (cluster.fs().await, at("/f"));
+    let stop = async || {
+        fs.env().sleep(std::time::Duration::from_millis(10)).await;
+        tokio::time::advance(2 * fs.config().timeout).await;
+        cluster.state.lock().fate_of_reads = None;
+    };
+    write(&fs, "/first", bytes(1)).await;
+    cluster.fates(&[Fate::DropAnswer]);
+    let mutations = cluster.state.lock().namespace.mutations;
+    tokio::join!(write(&fs, "/f", bytes(1)), stop());
+    assert_eq!(cluster.state.lock().namespace.mutations, mutations + 1);
+    cluster.state.lock().fate_of_reads = Some(Fate::Drop);
+    let (seen, ()) = tokio::join!(fs.stat(&path, When::Head), stop());
+    assert_eq!(seen.unwrap().size, 1);
+}
+
 /// FOLD-B1: the source is read once, as it may be a pipe.
 #[tokio::test(start_paused = true)]
 async fn a_file_is_stored_again_when_its_group_was_frozen_meanwhile() {
