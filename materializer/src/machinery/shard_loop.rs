@@ -425,7 +425,9 @@ impl ShardLoop {
         self.heard = self.hub.env.now();
         for event in batch.events {
             let Event::Frame(at) = event else { continue };
-            self.check_history_last().await?;
+            if !self.is_history_checked {
+                self.check_history_last().await?;
+            }
             let header = &at.frame.header;
             let (lane, first_idx) = (header.lane, header.first_idx);
             let own = self.lanes.place(lane, first_idx, u64::from(header.count));

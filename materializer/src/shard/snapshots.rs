@@ -151,11 +151,10 @@ impl Snapshots {
         let is_due = may && self.is_due(policy, lsn, newest);
         let seen_us = self.room_seen_us;
         let looks = may && seen_us.is_none_or(|at_us| now_us - at_us >= ROOM_EVERY_US);
-        // The list of an old snapshot names units that have left (FOLD-B9).
-        let is_old = looks && (state::old_snapshots(folded, known)? > 0 || is_any_weak()?);
+        let is_to_replace = looks && is_any_weak()?;
         let is_for_trim =
             looks && policy.every_bytes > 0 && self.is_due_for_trim(known, folded, now_us)?;
-        let is_due = is_due || is_old || is_for_trim;
+        let is_due = is_due || is_to_replace || is_for_trim;
         let is_full = (is_due || is_asked || looks) && are_units_full();
         let frees = match is_full {
             true if is_asked => Some(u64::MAX),

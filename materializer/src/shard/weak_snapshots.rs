@@ -6,7 +6,8 @@ use crate::view::{Snapshot, ViewError};
 use dfs_wire::v1;
 use std::collections::BTreeSet;
 
-/// Returns whether one of the snapshots cannot be read, or survives fewer lost units than a new one would with `rule`.
+/// Returns whether one of the snapshots cannot be read, survives fewer lost units than a new one would with `rule`, or lists
+/// units that have left their group (FOLD-B9).
 pub(crate) fn is_any_weak(
     folded: &Snapshot,
     known: &[v1::SnapshotTaken],
@@ -16,7 +17,9 @@ pub(crate) fn is_any_weak(
 ) -> Result<bool, ViewError> {
     let extents = || known.iter().flat_map(|taken| &taken.extents);
     let mut ids = extents().filter_map(|it| it.extent);
-    if ids.any(|id| lost.contains(&(id.session, id.counter))) {
+    if ids.any(|id| lost.contains(&(id.session, id.counter)))
+        || state::old_snapshots(folded, known)? > 0
+    {
         return Ok(true);
     }
     let survives = |rule: Option<&v1::Redundancy>| {
