@@ -383,15 +383,16 @@ fn an_owner_restores_a_directory_without_history() {
     alice.ok(&format!("restore /home/q --at {fitting}"));
     assert_eq!(alice.ok("cat /home/q/a/f"), "kept");
 
-    // A renamed directory is made again, and only an operator can give it its quota.
+    // A renamed directory is made again, and only an operator can give it its quota. Within one directory, the
+    // removal could come first, and the directory would come back as a whole.
     alice.system.steps("quota set /home/q/a --bytes 5");
     let restore = format!("restore /home/q --at {}", lsn(&alice.ok("mkdir /home/q/c")));
-    alice.ok("mv /home/q/a /home/q/z");
+    alice.ok("mv /home/q/a /home/q/c/z");
     let warned = alice.run(&restore);
     assert_eq!(warned.code, 0, "{warned:?}");
     assert!(warned.stderr.contains("PATH --bytes 5"), "{warned:?}");
     assert_eq!(alice.ok("cat /home/q/a/f"), "kept");
-    alice.ok("mv /home/q/a /home/q/y");
+    alice.ok("mv /home/q/a /home/q/c/y");
     alice.system.steps(&restore);
     let quota = alice.system.steps("quota get /home/q/a");
     assert!(quota.contains("4 B of 5 B"), "{quota}");
