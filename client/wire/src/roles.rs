@@ -1,6 +1,6 @@
 //! The roles that a process can run, and those of a materializer in its shard, with their names in messages and
 //! configurations.
-use crate::format::DRAINS_MATERIALIZERS;
+use crate::format::{DRAINS_MATERIALIZERS, FIRST_FORMAT};
 use crate::{Code, Refusal, v1};
 use std::str::FromStr;
 
@@ -139,7 +139,7 @@ impl v1::Members {
             () if self.format < DRAINS_MATERIALIZERS => (
                 format!(
                     "a drain needs data format {DRAINS_MATERIALIZERS}, and the cluster has format {}",
-                    self.format
+                    self.format.max(FIRST_FORMAT)
                 ),
                 "Run the new build on all processes, also on the sequencers; dfsctl status then names those that are left".to_owned(),
             ),

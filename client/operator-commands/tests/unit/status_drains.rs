@@ -2,7 +2,7 @@
 use super::super::Seen;
 use super::super::materializer_drains::{awaited, last_rack};
 use super::super::materializer_troubles::with_troubles;
-use super::super::problems::unmet_settings;
+use super::super::problems::{problems, unmet_settings};
 use super::super::slices::{Share, Slices};
 use super::slices::{holding, kill};
 
@@ -51,6 +51,20 @@ fn a_stopped_materializer_is_drained_if_it_had_left_the_set() {
     let member = &mut seen.status.materializers[3].0;
     (member.replica_of, member.applied_lsn) = (Vec::new(), 0);
     assert!(awaited(&seen, 3).is_some());
+}
+
+#[test]
+fn drained_members_that_were_switched_off_are_to_be_removed() {
+    let mut seen = with_drained_fourth();
+    kill(&mut seen, 3);
+    super::with_units(&mut seen, 2);
+    let unit = &mut seen.status.units[1].0;
+    (unit.live, unit.drained) = (false, true);
+    let advice = Vec::from_iter(problems(&seen).into_iter().map(|it| it.act));
+    for end in ["unit/8", "materializer/3"] {
+        let is_it = |it: &String| it.starts_with("it was drained") && it.ends_with(end);
+        assert!(advice.iter().any(is_it), "{advice:?}");
+    }
 }
 
 #[test]

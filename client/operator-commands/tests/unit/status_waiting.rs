@@ -159,3 +159,30 @@ fn the_rule_of_hdfs_needs_two_racks() {
     seen.status.units[0].0.rack = "r2".into();
     assert_eq!(problems(&seen), []);
 }
+
+/// The manual lets a script stop the next process as soon as the cluster is healthy.
+#[test]
+fn a_member_that_is_not_back_yet_keeps_the_cluster_degraded() {
+    let mut restarted = seen();
+    let mut replica = restarted.status.materializers[0].clone();
+    replica.0.node_id = 2;
+    replica.1.as_mut().unwrap().role = "catching up".into();
+    restarted.status.materializers.push(replica);
+    let behind = |seen: &super::Seen| {
+        let found = problems(seen).into_iter();
+        found.filter(|it| it.what.contains("catching up")).count()
+    };
+    assert_eq!(behind(&restarted), 0);
+    restarted.status.sequencer.next_lsn = 5_000;
+    assert_eq!(behind(&restarted), 1);
+
+    let mut stopped = seen();
+    stopped.processes.push(crate::tellers::ProcessAnswer {
+        address: "h2:1".into(),
+        answer: Err(Refusal::new(Code::Unavailable, "h2:1", "refused")),
+        at: dfs_env::Env::real().now(),
+        took_us: 0,
+        here_us: 0,
+    });
+    assert_eq!(only(&stopped).what, "sequencer 2 does not answer");
+}

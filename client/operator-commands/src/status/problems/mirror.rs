@@ -1,5 +1,6 @@
 //! Finds the problems of the materializers of a mirror, which has no primary.
-use super::{Problem, disks, groups, unwell};
+use super::materializers::unwell;
+use super::{Problem, disks, groups};
 use crate::status::{Seen, mirror};
 use dfs_cli::{figures, quote};
 use dfs_wire::roles::RoleName;

@@ -3,7 +3,7 @@ use super::Problem;
 use crate::status::Seen;
 use dfs_cli::answering::directory_at;
 use dfs_wire::roles::RoleName;
-use dfs_wire::v1;
+use dfs_wire::{Code, v1};
 use std::collections::BTreeSet;
 
 /// Which of them has the most is not known here: no removal is safe.
@@ -63,10 +63,24 @@ pub(super) fn problems(seen: &Seen) -> Vec<Problem> {
             None => away(id, address),
         });
     }
+    found.extend(unreachable(seen));
     found.extend(strays(seen));
     found.extend(outside(seen));
     found.extend(too_few(seen));
     found
+}
+
+/// Finds followers that have just ended. The leader notices that later, when a script may have stopped the next one.
+fn unreachable(seen: &Seen) -> impl Iterator<Item = Problem> {
+    let followers = seen.group.group.iter().filter(|it| it.live && !it.leads);
+    followers.filter_map(|member| {
+        let (id, address) = (member.id, &member.address);
+        let process = seen.processes.iter().find(|it| it.address == *address)?;
+        let refusal = process.answer.as_ref().err()?;
+        let act = format!("check its process, and the network between this machine and {address}");
+        let problem = Problem::of(format!("sequencer {id} does not answer")).act(act);
+        (refusal.code() == Code::Unavailable).then_some(problem)
+    })
 }
 
 /// Returns whether the process ignores the sequencer. Then it is there, and nobody has to start or remove it.
