@@ -9,7 +9,7 @@ use dfs_cli::output::Item;
 use dfs_cli::quote;
 use dfs_cli::{Call, ResolvedAddress};
 use dfs_fs::Kind;
-use dfs_transfer::compare::{Changes, Node, Pair, Side};
+use dfs_transfer::compare::{Changes, LostSide, Node, Pair, Side};
 use serde_json::{Value, json};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -92,7 +92,8 @@ pub(crate) fn become_of(pair: &Pair, attributes: bool) -> Option<Become> {
 /// Returns whether two files of one size count as different, although the checksum of one is not known.
 pub(crate) fn differs_by_time_alone(pair: &Pair) -> bool {
     let (changes, mut nodes) = (&pair.changes, pair.left.iter().chain(&pair.right));
-    let is_in_doubt = changes.content && changes.mtime && !changes.kind && !changes.size;
+    let is_known = changes.kind || changes.size || changes.lost.is_some();
+    let is_in_doubt = changes.content && changes.mtime && !is_known;
     is_in_doubt && nodes.any(|it| it.kind == Kind::File && it.crc32c.is_none())
 }
 
@@ -122,6 +123,10 @@ pub(crate) fn item(pair: &Pair, became: Become, attributes: bool) -> Item {
     fields["left"] = pair.left.as_ref().map_or(Value::Null, node_json);
     fields["right"] = pair.right.as_ref().map_or(Value::Null, node_json);
     fields["differs"] = kinds(&pair.changes, attributes).into();
+    if let Some(side) = pair.changes.lost {
+        fields["left"]["lost"] = side.has_left().into();
+        fields["right"]["lost"] = side.has_right().into();
+    }
     Item {
         json: fields,
         name: address::escape(path)[1..].to_vec(),
@@ -159,6 +164,11 @@ fn differences(pair: &Pair, attributes: bool) -> Vec<String> {
     if changes.content && !changes.kind {
         parts.push("content".to_string());
     }
+    parts.extend(changes.lost.map(|side| match side {
+        LostSide::Left => "lost in A".to_string(),
+        LostSide::Right => "lost in B".to_string(),
+        LostSide::Both => "lost in A and B".to_string(),
+    }));
     if !attributes {
         return parts;
     }

@@ -104,6 +104,16 @@ pub enum LostSide {
     Both,
 }
 
+impl LostSide {
+    pub fn has_left(self) -> bool {
+        matches!(self, LostSide::Left | LostSide::Both)
+    }
+
+    pub fn has_right(self) -> bool {
+        matches!(self, LostSide::Right | LostSide::Both)
+    }
+}
+
 /// The entries at one path: on the left, on the right, or on both sides.
 #[derive(Clone, Debug)]
 pub struct Pair {
@@ -307,10 +317,9 @@ impl Terms {
         if let (Some(left), Some(right)) = (&left, &right)
             && !changes.content
         {
-            let (asked, sides, lost) = (self.options.lost, &self.sides, &self.lost);
-            changes.content = asked != LostSide::Right
-                && Self::is_lost(&lost.0, &sides.0, left).await?
-                || asked != LostSide::Left && Self::is_lost(&lost.1, &sides.1, right).await?;
+            let lost = self.lost_side(left, right).await?;
+            changes.content = lost.is_some();
+            changes.lost = lost.filter(|_| self.options.lost == LostSide::Both);
         }
         let path = left
             .as_ref()
@@ -321,6 +330,18 @@ impl Terms {
             left,
             right,
             changes,
+        })
+    }
+
+    async fn lost_side(&self, left: &Node, right: &Node) -> Result<Option<LostSide>, Refusal> {
+        let (asked, sides, lost) = (self.options.lost, &self.sides, &self.lost);
+        let is_left = asked.has_left() && Self::is_lost(&lost.0, &sides.0, left).await?;
+        let is_right = asked.has_right() && Self::is_lost(&lost.1, &sides.1, right).await?;
+        Ok(match (is_left, is_right) {
+            (true, true) => Some(LostSide::Both),
+            (true, false) => Some(LostSide::Left),
+            (false, true) => Some(LostSide::Right),
+            (false, false) => None,
         })
     }
 

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use dfs_fs::{Entry, Kind};
 use dfs_wire::{Code, Refusal, v1};
 
+use super::LostSide;
 use crate::Special;
 use crate::local::Found;
 use crate::times;
@@ -203,6 +204,8 @@ pub struct Changes {
     pub mode: bool,
     pub owner: bool,
     pub mtime: bool,
+    /// The files would be equal, but the bytes of this side are lost. It is set only if both sides were checked.
+    pub lost: Option<LostSide>,
 }
 
 impl Changes {
@@ -225,6 +228,7 @@ impl Changes {
             mode: left.attr.mode != right.attr.mode && left.kind != Kind::Symlink,
             owner: owner(&left.attr) != owner(&right.attr),
             mtime,
+            lost: None,
         }
     }
 

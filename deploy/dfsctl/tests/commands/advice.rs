@@ -366,8 +366,14 @@ fn files_that_are_lost_are_named_by_the_advice() {
 
 /// `/two/gone` was lost with `unit`, and `/one/gone` was written again.
 fn a_lost_file_is_no_equal_of_a_whole_one(host: &Host, unit: &str) {
-    for [left, right] in [["/two", "/one"], ["/one", "/two"]] {
-        assert_eq!(host.system.run(["diff", left, right]).code, 1);
+    for [left, right, lost] in [["/two", "/one", "A"], ["/one", "/two", "B"]] {
+        let ended = host.system.run(["diff", left, right]);
+        let said = String::from_utf8_lossy(&ended.stdout);
+        assert_eq!(ended.code, 1);
+        assert!(
+            said.contains(&format!("gone (content, lost in {lost})")),
+            "{said}"
+        );
     }
     let copied = host.system.run(["cp", "/two/gone", "/one/gone"]).stderr;
     assert!(
