@@ -77,15 +77,17 @@ impl Copying<'_> {
         // If the target directory exists, files in it may have to be replaced.
         let is_there = root.to.fs.find(&root.to.at, When::Head).await?.is_some();
         // A directory is copied before its entries. Files do not wait for each other.
-        let mut made = Made::default();
+        let (mut made, target) = (Made::default(), root.to.clone());
         let (directories, others) = self.below(root, &mut made).await?;
-        self.directories(directories, is_there, &mut made).await?;
+        self.directories(directories, &target, is_there, &mut made)
+            .await?;
         let others = others.into_iter().filter(|goes| !made.refuses(&goes.to.at));
         let copies = stream::iter(others.collect::<Vec<_>>());
         let copies = copies.map(|goes| async move { self.one(&goes, is_there).await });
         let mut copies = copies.buffer_unordered(self.jobs);
         while let Some(done) = copies.next().await {
             made.copied.files += u64::from(done.is_ok());
+            Box::pin(check_still_there(&target, &done)).await?;
             self.count(done, &mut made)?;
         }
         if self.keep && !self.call.options.dry_run {
@@ -114,6 +116,7 @@ impl Copying<'_> {
     async fn directories(
         &self,
         directories: Vec<Goes>,
+        target: &ResolvedAddress,
         is_there: bool,
         made: &mut Made,
     ) -> Outcome {
@@ -128,6 +131,7 @@ impl Copying<'_> {
                 Err(failure) if goes.at == self.from.at => return Err(failure),
                 Err(_) => made.refused.push(goes.to.at),
             }
+            Box::pin(check_still_there(target, &done)).await?;
             self.count(done, made)?;
         }
         Ok(())
@@ -215,9 +219,12 @@ impl Copying<'_> {
             }
             Kind::File => fs.copy_with(at, from.when, &to.at, options).await,
             Kind::Directory => {
-                let made = fs
-                    .mkdir(&to.at, Some(fs.mode_to_fill(entry.mode)), true)
-                    .await;
+                let mode = Some(fs.mode_to_fill(entry.mode));
+                // If somebody has moved the target, it must not come back without its mode and its first entries.
+                let made = match *at == from.at {
+                    true => fs.mkdir(&to.at, mode, true).await,
+                    false => Box::pin(fs.mkdir_if_missing(&to.at, mode)).await,
+                };
                 made.map_err(|refusal| match refusal.code() {
                     Code::Exists => {
                         refusal.advice("Remove the existing entry, or choose another target")
@@ -233,6 +240,20 @@ impl Copying<'_> {
             Err(refusal) => Err(target::refused(from, to, refusal).await),
         }
     }
+}
+
+/// Fails if an entry was not copied because the whole target is gone. All further entries would fail too.
+async fn check_still_there(target: &ResolvedAddress, done: &Outcome<Committed>) -> Outcome {
+    let is_missing = done.as_ref().is_err_and(|it| it.exit == Exit::NotFound);
+    if !is_missing || target.fs.find(&target.at, When::Head).await?.is_some() {
+        return Ok(());
+    }
+    Err(Failure::new(
+        Exit::NotFound,
+        format!("cannot finish the copy to {}", target.typed),
+        "somebody has moved or removed it during the copy",
+        "Copy it again; a moved copy is incomplete",
+    ))
 }
 
 /// Returns whether the next entry would fail in the same way: then each would wait for the whole time-out.

@@ -176,10 +176,25 @@ pub(crate) fn refusal(doing: &str, path: &Path, error: &io::Error) -> Refusal {
         ErrorKind::InvalidFilename => {
             "Choose a shorter local path, or copy this directory separately"
         }
+        _ if error.get_ref().is_some_and(|it| it.is::<InUse>()) => {
+            "Wait until the other get or sync has ended, and run this again"
+        }
         _ => "Check the local file system",
     };
     refuse(doing, path, code, error.to_string()).advice(advice)
 }
+
+/// The error for an unfinished file that another process has locked.
+#[derive(Debug)]
+pub(crate) struct InUse;
+
+impl std::fmt::Display for InUse {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("another get is writing it")
+    }
+}
+
+impl std::error::Error for InUse {}
 
 #[cfg(test)]
 mod tests {

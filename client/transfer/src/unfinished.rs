@@ -126,8 +126,7 @@ pub(super) fn hold(file: &File, path: &Path) -> io::Result<()> {
     // If the file system has no locks, an idle file is deleted without this check.
     let is_held = matches!(file.try_lock(), Err(TryLockError::WouldBlock));
     if is_held || !is_at(file, path)? {
-        let why = "another get is writing it";
-        return Err(io::Error::new(ErrorKind::AlreadyExists, why));
+        return Err(io::Error::new(ErrorKind::AlreadyExists, local::InUse));
     }
     Ok(())
 }

@@ -89,7 +89,7 @@ async fn append_at(
         ..AppendOptions::default()
     };
     let fs = &place.fs;
-    if create && fs.find(&place.at, place.when).await?.is_none() {
+    if create {
         return Ok(fs.create_or_append(&place.at, source, options).await?);
     }
     let appended = fs.append(&place.at, source, options).await;

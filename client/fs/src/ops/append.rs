@@ -41,30 +41,51 @@ impl Fs {
         self.as_one("append", appending).await
     }
 
-    /// Makes a file with these bytes. If another client has made it first, they are appended to that file.
+    /// Appends to the file, or makes it with these bytes. Other clients may make, move or remove it while the source is read.
+    /// A missing file counts as empty for `if_size`.
     pub async fn create_or_append(
         &self,
         at: &Address,
         source: Source,
         options: AppendOptions,
     ) -> Result<Committed, Refusal> {
-        let (fs, purpose) = (self.clone().for_upload(), For::New(None));
-        let appending = Box::pin(async {
-            let content = fs.store(at, source, options.size, purpose).await?;
-            let new = WriteOptions {
-                create_only: true,
-                ..WriteOptions::default()
-            };
-            let mut creator = fs.for_mode(None);
-            creator.copies_owners = false;
-            match Box::pin(creator.commit_stored(at, content.clone(), new, purpose)).await {
-                Err(refusal) if refusal.code() == Code::Exists => {
-                    Box::pin(fs.join_stored(at, content, options)).await
-                }
-                created => created,
-            }
-        });
+        if options.if_size.is_some_and(|size| size > 0) {
+            return Box::pin(self.append(at, source, options)).await;
+        }
+        let fs = self.clone().for_upload();
+        let appending = Box::pin(fs.store_and_create_or_join(at, source, options));
         self.as_one("append", appending).await
+    }
+
+    async fn store_and_create_or_join(
+        &self,
+        at: &Address,
+        source: Source,
+        options: AppendOptions,
+    ) -> Result<Committed, Refusal> {
+        let mut is_there = self.find(at, When::Head).await?.is_some();
+        let purpose = match is_there {
+            true => For::Existing,
+            false => For::New(None),
+        };
+        let content = self.store(at, source, options.size, purpose).await?;
+        let new = WriteOptions {
+            create_only: true,
+            ..WriteOptions::default()
+        };
+        let creator = self.for_write(&new);
+        for _ in 1..TRIES_MAX {
+            let content = content.clone();
+            let done = match is_there {
+                true => Box::pin(self.join_stored(at, content, options.clone())).await,
+                false => Box::pin(creator.commit_stored(at, content, new.clone(), purpose)).await,
+            };
+            match (is_there, done.as_ref().map_err(Refusal::code)) {
+                (true, Err(Code::NotFound)) | (false, Err(Code::Exists)) => is_there = !is_there,
+                _ => return done,
+            }
+        }
+        Box::pin(self.join_stored(at, content, options)).await
     }
 
     async fn store_and_join(

@@ -18,14 +18,34 @@ impl Fs {
         mode: Option<u32>,
         parents: bool,
     ) -> Result<Committed, Refusal> {
+        let (fs, attr) = self.for_directory(mode);
+        fs.make_directory(at, attr, parents).await
+    }
+
+    /// Accepts an existing directory as `mkdir -p` does, but makes no missing one above it.
+    pub async fn mkdir_if_missing(
+        &self,
+        at: &Address,
+        mode: Option<u32>,
+    ) -> Result<Committed, Refusal> {
+        let (fs, attr) = self.for_directory(mode);
+        let make = v1::MakeDirectory {
+            path: Some(at.to_wire()),
+            attr: Some(attr),
+            parents: false,
+            exist_ok: true,
+        };
+        fs.mutate(at, mutate::Op::MakeDirectory(make)).await
+    }
+
+    fn for_directory(&self, mode: Option<u32>) -> (Fs, v1::Attr) {
         let attr = v1::Attr {
             mode: mode.unwrap_or(0o755),
             uid: self.config().uid,
             gid: self.config().gid,
             mtime_ns: self.now_ns(),
         };
-        let fs = self.for_mode(mode).for_default_owner();
-        fs.make_directory(at, attr, parents).await
+        (self.for_mode(mode).for_default_owner(), attr)
     }
 
     /// Like [`mkdir`](Fs::mkdir), with these attributes.

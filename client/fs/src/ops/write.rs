@@ -94,10 +94,16 @@ impl Fs {
         if span.is_kept() {
             span.set("path", at);
         }
-        let mut fs = self.for_mode(options.mode).for_upload();
-        fs.copies_owners &= options.uid.is_some();
+        let fs = self.for_write(&options).for_upload();
         span.covers(Box::pin(fs.write_file(at, source, options, purpose)))
             .await
+    }
+
+    /// Returns a client that lets the cluster choose the mode and the owner, unless the options have them.
+    pub(super) fn for_write(&self, options: &WriteOptions) -> Fs {
+        let mut fs = self.for_mode(options.mode);
+        fs.copies_owners &= options.uid.is_some();
+        fs
     }
 
     async fn write_file(

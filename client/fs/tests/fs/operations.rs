@@ -369,15 +369,35 @@ async fn where_only_names_are_looked_at_another_entry_is_not_taken_for_it() {
 }
 
 #[tokio::test]
-async fn a_client_that_loses_the_race_for_a_new_file_appends_to_it() {
+async fn an_append_that_may_create_survives_changes_while_its_source_is_read() {
+    use futures::StreamExt;
     let cluster = Cluster::new();
     let (fs, path) = (cluster.fs().await, at("/f"));
-    for line in ["one ", "two"] {
-        let options = dfs_fs::AppendOptions::default();
-        let done = fs.create_or_append(&path, source_of(line), options);
+    for (is_removed, expected) in [(false, "other own"), (true, "own")] {
+        let other = fs.clone();
+        let late = futures::stream::once(async move {
+            match is_removed {
+                true => other.remove(&at("/f"), false).await,
+                false => {
+                    other
+                        .write(&at("/f"), source_of("other "), Default::default())
+                        .await
+                }
+            }
+            .unwrap();
+            source_of("own")
+        });
+        let done = fs.create_or_append(&path, late.flatten().boxed(), Default::default());
         done.await.unwrap();
+        assert_eq!(read(&fs, "/f", None).await, expected);
     }
-    assert_eq!(read(&fs, "/f", None).await, "one two");
+    let sized = dfs_fs::AppendOptions {
+        if_size: Some(3),
+        ..Default::default()
+    };
+    let missing = at("/missing");
+    let refused = fs.create_or_append(&missing, source_of("x"), sized).await;
+    assert_eq!(refused.unwrap_err().code(), Code::NotFound);
 }
 
 /// The clock jumps while a request is under way, as after Ctrl-Z.

@@ -376,29 +376,49 @@ impl Act {
         Ok(())
     }
 
+    /// Accepts a directory that somebody has made since the comparison.
     pub(super) async fn make_directory(&self, path: &[u8], node: &Node) -> bool {
         self.open_above(path).await;
         let made = match &self.way {
             Way::Get(Getting { to, .. }) => {
                 let to = local::below(to, path);
-                let made =
-                    move || std::fs::create_dir(&to).map_err(|e| local::refusal("making", &to, &e));
+                let is_there = |to: &Path| to.symlink_metadata().is_ok_and(|it| it.is_dir());
+                let made = move || match std::fs::create_dir(&to) {
+                    Ok(()) => Ok(true),
+                    Err(_) if is_there(&to) => Ok(false),
+                    Err(e) => Err(local::refusal("making", &to, &e)),
+                };
                 self.env.blocking(made).await
             }
             Way::Put(Putting { put, to, .. }) | Way::Copy(Copying { put, to, .. }) => {
-                let made = async {
-                    let made = put
-                        .fs
-                        .make_directory(&to.join(path)?, to_fill(&put.fs, node.attr), false)
-                        .await?;
-                    self.committed(&made);
-                    Ok(())
-                };
-                made.await
+                Box::pin(self.make_remote(&put.fs, to, path, node)).await
             }
         };
-        add(&self.progress.directories, u64::from(made.is_ok()));
-        self.report(path, made)
+        let is_new = matches!(made, Ok(true));
+        add(&self.progress.directories, u64::from(is_new));
+        self.report(path, made.map(drop))
+    }
+
+    /// Returns false if the directory exists already.
+    async fn make_remote(
+        &self,
+        fs: &Fs,
+        top: &Address,
+        path: &[u8],
+        node: &Node,
+    ) -> Result<bool, Refusal> {
+        let at = top.join(path)?;
+        let refusal = match fs.make_directory(&at, to_fill(fs, node.attr), false).await {
+            Ok(made) => {
+                self.committed(&made);
+                return Ok(true);
+            }
+            Err(refusal) => refusal,
+        };
+        match refusal.code() == Code::Exists && fs.stat(&at, When::Head).await?.is_directory() {
+            true => Ok(false),
+            false => Err(refusal),
+        }
     }
 
     /// Notes attributes that could not be set, although the contents are there.

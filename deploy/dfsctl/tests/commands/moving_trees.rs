@@ -1,6 +1,55 @@
-//! A command on a tree stays within it, although a directory is replaced by a symlink while it runs.
-use crate::system::{Paused, System, until};
+//! Tests commands on trees that others change while they run.
+use crate::system::{Ended, Paused, System, until};
+use std::process::Stdio;
 
+/// Runs a command, and runs `steps` as soon as `/to` exists. The last directory of `/from` has a file.
+fn interrupted(line: &str, steps: &str) -> (System, Ended) {
+    let system = System::up();
+    let many = (0..300).map(|number| format!("/from/{number}"));
+    system.ok(["mkdir", "-p", "/from/z"]
+        .map(String::from)
+        .into_iter()
+        .chain(many));
+    system.steps("touch /from/z/f; chmod 700 /from");
+    let mut command = system.command(line.split(' '));
+    let running = command.stderr(Stdio::piped()).spawn().expect("it runs");
+    // The command stays stopped during the pauses of the loop, in which it could end.
+    let mut paused = Some(Paused::new(running.id()));
+    until("began", || {
+        paused = None;
+        dfs_env::hold_thread(std::time::Duration::from_millis(50));
+        paused = Some(Paused::new(running.id()));
+        (system.run(["test", "-e", "/to"]).code == 0).then_some(())
+    });
+    system.steps(steps);
+    drop(paused);
+    (
+        system,
+        Ended::of(running.wait_with_output().expect("it ends")),
+    )
+}
+
+#[test]
+fn a_copy_does_not_make_its_moved_target_again() {
+    let (system, ended) = interrupted("cp -q -r /from /to", "mv /to /moved");
+    assert_eq!(ended.code, 3, "{}", ended.stderr);
+    assert_eq!(
+        ended.stderr.matches("error: ").count(),
+        1,
+        "{}",
+        ended.stderr
+    );
+    assert_eq!(system.run(["test", "-e", "/to"]).code, 1);
+}
+
+#[test]
+fn a_sync_fills_a_directory_that_somebody_else_has_made() {
+    let (system, ended) = interrupted("sync -q /from /to", "mkdir -p /to/z");
+    assert_eq!(ended.code, 0, "{}", ended.stderr);
+    system.steps("test -e /to/z/f");
+}
+
+/// The command stays within its tree.
 #[test]
 fn a_symlink_that_appears_is_not_followed() {
     let system = System::up();
