@@ -22,6 +22,8 @@ pub struct Failure {
     pub silent: bool,
     /// Another cluster has failed, so no problem of the cluster in use explains it.
     pub is_of_peer: bool,
+    /// The credentials were refused, so all further requests fail too.
+    pub is_of_sign_in: bool,
     /// Set if all addresses with the same prefixes fail. A command prints this once, and not for each path.
     pub unusable: Option<Box<Unusable>>,
 }
@@ -53,6 +55,7 @@ impl Failure {
             lsn: 0,
             silent: false,
             is_of_peer: false,
+            is_of_sign_in: false,
             unusable: None,
         }
     }
@@ -181,6 +184,7 @@ impl From<Refusal> for Failure {
             advice: said.advice.clone(),
             lsn: said.lsn,
             silent: false,
+            is_of_sign_in: refusal.is_of_sign_in(),
             is_of_peer: false,
             unusable: None,
         }

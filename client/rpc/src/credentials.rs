@@ -17,7 +17,7 @@ pub(crate) use rejected::Rejected;
 pub use token::{IssuedToken, is_token_id, issue_token, lend_token};
 pub(crate) use verifier::{Verifier, user_of_certificate};
 
-use dfs_wire::{Code, Refusal};
+use dfs_wire::{Code, Refusal, v1};
 use std::fmt::{self, Debug, Formatter};
 use tonic::metadata::AsciiMetadataValue;
 
@@ -55,9 +55,6 @@ impl Credentials {
     }
 
     fn from_header(header: &[u8]) -> Option<Credentials> {
-        if header.len() > HEADER_BYTES_MAX {
-            return None;
-        }
         let (scheme, rest) = std::str::from_utf8(header).ok()?.split_once(' ')?;
         if scheme.eq_ignore_ascii_case(TOKEN_SCHEME) {
             return Some(Credentials::Token(rest.to_owned()));
@@ -78,6 +75,12 @@ impl Debug for Credentials {
             Credentials::Token(_) => f.write_str("Token(hidden)"),
         }
     }
+}
+
+/// The answer to credentials that prove no user.
+pub(crate) fn refused(why: impl Into<String>) -> Refusal {
+    Refusal::new(Code::Denied, "cannot sign in with these credentials", why)
+        .because(v1::StateCause::SignIn)
 }
 
 /// The answer of a process that lacks the secret of the cluster or a signing key.

@@ -9,7 +9,7 @@ const DOMAIN: &str = "dfs";
 /// Returns a status that contains the whole refusal.
 pub fn to_status(refusal: Refusal) -> Status {
     let wire = refusal.into_wire();
-    let code = wire.code();
+    let (code, cause) = (wire.code(), wire.state_cause());
     let message = format!("{}: {}", wire.what, wire.why);
     let metadata = HashMap::from([
         ("what".to_string(), wire.what),
@@ -18,6 +18,7 @@ pub fn to_status(refusal: Refusal) -> Status {
         ("retryable".to_string(), wire.retryable.to_string()),
         ("not_done".to_string(), wire.not_done.to_string()),
         ("primary".to_string(), wire.primary),
+        ("state_cause".to_string(), cause.as_str_name().to_string()),
         ("lsn".to_string(), wire.lsn.to_string()),
         ("log_time_us".to_string(), wire.log_time_us.to_string()),
     ]);
@@ -48,7 +49,7 @@ pub fn from_status(status: &Status, what: &str) -> Refusal {
         // Changes of files are refused in answers, not by a status.
         frozen_groups: Vec::new(),
         found_kind: 0,
-        state_cause: 0,
+        state_cause: v1::StateCause::from_str_name(&take("state_cause")).map_or(0, Into::into),
     };
     Refusal::from(wire)
 }
@@ -105,6 +106,7 @@ mod tests {
         for code in (0..=23).map(|number| Code::try_from(number).expect("written out")) {
             let refusal = Refusal::new(code, "/a/ü", "because: of\nthis")
                 .primary("h:1")
+                .because(dfs_wire::v1::StateCause::SignIn)
                 .at(7);
             let status = to_status(refusal.clone());
             assert!(!is_transport(&status));

@@ -139,5 +139,5 @@ pub(crate) fn stops(refusal: &Refusal) -> bool {
             | Code::Mismatch
             | Code::SessionGone
             | Code::State
-    )
+    ) || refusal.is_of_sign_in()
 }

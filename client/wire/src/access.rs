@@ -29,6 +29,21 @@ pub const TOKEN_US_MAX: u64 = 24 * 3600 * 1_000_000;
 /// The random bytes in the salt of a signing key.
 pub const SALT_BYTES: usize = 16;
 
+impl v1::Issuer {
+    /// Returns the claim that has the name of the user.
+    pub fn claim(&self) -> &str {
+        match self.name_claim.as_str() {
+            "" => "sub",
+            claim => claim,
+        }
+    }
+
+    /// Returns whether both take the same tokens for the same users.
+    pub fn accepts_same(&self, other: &v1::Issuer) -> bool {
+        (&self.url, &self.audience, self.claim()) == (&other.url, &other.audience, other.claim())
+    }
+}
+
 impl v1::UserRole {
     /// Returns the word that commands take and show, such as `observe`.
     pub fn word(self) -> &'static str {

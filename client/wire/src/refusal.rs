@@ -118,6 +118,11 @@ impl Refusal {
         self.0.sent.state_cause()
     }
 
+    /// Returns whether the credentials were refused, and not only access to one object.
+    pub fn is_of_sign_in(&self) -> bool {
+        self.state_cause() == v1::StateCause::SignIn
+    }
+
     /// Sets the kind of the object that this refusal names.
     pub fn about(mut self, subject: Subject) -> Refusal {
         self.0.subject = subject;

@@ -154,6 +154,7 @@ impl Draft<'_> {
             let advice = "Remove one with `dfsctl token issuer remove URL`";
             return Err(self.refuse(Code::State, why).advice(advice));
         }
+        self.check_way_in(|own| own.url == issuer.url && !own.accepts_same(issuer))?;
         self.check_room()?;
         self.facts.push(Fact::Issuer(issuer.clone()));
         Ok(())
@@ -164,8 +165,24 @@ impl Draft<'_> {
             let refusal = self.refuse(Code::NotFound, "the cluster has no such issuer");
             return Err(refusal.advice("`dfsctl token issuer list` shows all issuers"));
         }
+        self.check_way_in(|own| own.url == url)?;
         self.facts.push(Fact::IssuerRemoved(url.to_owned()));
         Ok(())
+    }
+
+    /// Refuses to end the issuer of the caller's own token, unless an administrator can sign in with a key.
+    fn check_way_in(&self, ends: impl Fn(&v1::Issuer) -> bool) -> Result<(), Refusal> {
+        let proof = self.asking.caller.verified().map(|it| &it.proof);
+        let mut keys = self.administrators().flat_map(|it| self.keys_of(it.uid));
+        let locks_out = self.table.security() == v1::Security::Required
+            && matches!(proof, Some(Proof::Issuer { issuer, .. }) if ends(issuer))
+            && keys.all(|key| key.has_expired(self.asking.now_us));
+        if !locks_out {
+            return Ok(());
+        }
+        let why = "you have signed in through this issuer, and no enabled administrator has an access key";
+        let advice = "First create one with `dfsctl key create`";
+        Err(self.refuse(Code::State, why).advice(advice))
     }
 
     /// Removes the rows that no longer matter. These facts come first, because the change may set such a row again.

@@ -27,6 +27,7 @@ pub(super) fn limited<'a>(
         Some(user) if has_key => Ok(Some(user).filter(is_limited)),
         _ => {
             let refusal = Refusal::new(Code::Denied, what, "the credentials were revoked");
+            let refusal = refusal.because(v1::StateCause::SignIn);
             Err(refusal.advice("Ask an administrator of the cluster for new ones"))
         }
     }

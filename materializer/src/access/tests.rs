@@ -256,6 +256,33 @@ fn an_issuer_needs_a_url_from_which_keys_are_fetched() {
 }
 
 #[test]
+fn the_issuer_of_the_only_administrator_stays_until_there_is_a_key() {
+    let mut alone = with_users();
+    let issuer = v1::Issuer {
+        url: "https://id.example".into(),
+        audience: "dfs".into(),
+        ..v1::Issuer::default()
+    };
+    let mut mistyped = issuer.clone();
+    mistyped.audience.push('s');
+    let remove = Change::RemoveIssuer(issuer.url.clone());
+    act(&mut alone, Change::AddIssuer(issuer.clone())).unwrap();
+    act(
+        &mut alone,
+        Change::SetSecurity(v1::Security::Required.into()),
+    )
+    .unwrap();
+    let expires_us = 0;
+    sign_in(&mut alone, "root", Proof::Issuer { issuer, expires_us });
+    for change in [remove.clone(), Change::AddIssuer(mistyped)] {
+        assert_eq!(act(&mut alone, change), Err(Code::State));
+    }
+    let root = user(&alone, "root");
+    act(&mut alone, key(&root, 1)).unwrap();
+    act(&mut alone, remove).unwrap();
+}
+
+#[test]
 fn a_change_waits_for_the_one_in_flight() {
     let mut alone = with_users();
     let request = op(request(add("bob", None)));

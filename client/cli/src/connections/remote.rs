@@ -47,7 +47,7 @@ pub async fn connect(
     connector: Arc<NodeConnector>,
     config: FsConfig,
 ) -> Outcome<Cluster> {
-    let explained = |refusal| hint(Failure::from(refusal), profile);
+    let explained = |refusal| hint(refusal, profile);
     let consistency = config.consistency;
     if let Consistency::AtLeast(lsn) = consistency {
         refuse_future(&*connector.sequencer().await.map_err(explained)?, lsn).await?;
@@ -88,7 +88,7 @@ pub fn connector(env: &Env, profile: &Profile) -> Outcome<Arc<NodeConnector>> {
 pub async fn reach(env: &Env, profile: &Profile, within: Duration) -> Outcome<Arc<NodeConnector>> {
     let connector = connector(env, profile)?;
     let found = find(env, &connector, within).await;
-    found.map_err(|refusal| hint(Failure::from(refusal), profile))?;
+    found.map_err(|refusal| hint(refusal, profile))?;
     Ok(connector)
 }
 
@@ -137,8 +137,10 @@ async fn refuse_future(sequencer: &dyn Sequencer, lsn: u64) -> Outcome {
 }
 
 /// Adds advice for the case that no process answers: most often the cluster was not started yet.
-fn hint(mut failure: Failure, profile: &Profile) -> Failure {
-    if failure.exit == crate::Exit::Unavailable {
+fn hint(refusal: Refusal, profile: &Profile) -> Failure {
+    let has_answered = refusal.state_cause() == dfs_wire::v1::StateCause::IssuerAway;
+    let mut failure = Failure::from(refusal);
+    if failure.exit == crate::Exit::Unavailable && !has_answered {
         let asked = profile.sequencers.join(", ");
         failure.what = format!("no cluster answers at {asked}");
         failure.advice =

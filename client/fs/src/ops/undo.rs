@@ -170,7 +170,9 @@ impl Fs {
                         Ok(Run::skipped(1, UndoOutcome::NoDirectory))
                     }
                     Code::Trimmed => Ok(Run::skipped(1, UndoOutcome::Collected)),
-                    Code::Denied => Ok(Run::skipped(1, UndoOutcome::Denied)),
+                    Code::Denied if !refusal.is_of_sign_in() => {
+                        Ok(Run::skipped(1, UndoOutcome::Denied))
+                    }
                     _ => Err(refusal),
                 };
             }

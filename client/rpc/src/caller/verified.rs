@@ -1,6 +1,7 @@
 //! A user whose credentials this process has verified.
 use crate::access::Gate;
-use dfs_wire::{Code, Refusal, v1};
+use crate::credentials::refused;
+use dfs_wire::{Refusal, v1};
 
 /// The id of a lent token begins with this, and ends with the name of the borrower.
 pub(crate) const LENT_TO: &str = "s3:";
@@ -23,7 +24,8 @@ pub enum Proof {
     },
     /// A token of an issuer of OpenID Connect.
     Issuer {
-        url: String,
+        /// The settings by which the token was accepted.
+        issuer: v1::Issuer,
         expires_us: u64,
     },
 }
@@ -50,11 +52,13 @@ impl Verified {
     /// Returns the user as the table has it now; `None` if nothing has changed.
     ///
     /// # Errors
-    /// [`Code::Denied`] if the proof has expired or was revoked.
+    /// DENIED if the proof has expired or was revoked.
     pub(super) fn renewed(&self) -> Result<Option<Verified>, Refusal> {
-        let denied = |why| {
-            Refusal::new(Code::Denied, "cannot sign in with these credentials", why)
-                .advice("Ask an administrator of the cluster for new ones")
+        let denied = |why| match &self.proof {
+            Proof::Issuer { issuer, .. } => {
+                refused(why).advice(format!("Get a new token from {}", issuer.url))
+            }
+            _ => refused(why).advice("Ask an administrator of the cluster for new ones"),
         };
         let has_ended = |expires_us| expires_us != 0 && expires_us <= self.gate.now_us();
         let access = self.gate.access();
@@ -74,7 +78,7 @@ impl Verified {
         let table = access.table();
         let is_revoked = match &self.proof {
             Proof::Token { id, .. } => table.revoked_tokens.iter().any(|token| token.id == *id),
-            Proof::Issuer { url, .. } => table.issuers.iter().all(|issuer| issuer.url != *url),
+            Proof::Issuer { issuer, .. } => !table.issuers.iter().any(|it| it.accepts_same(issuer)),
             Proof::Certificate { .. } | Proof::AccessKey { .. } => false,
         };
         let user = access.user(self.user.uid).ok_or_else(revoked)?;

@@ -1,5 +1,6 @@
 //! Verifies tokens of the issuers of OpenID Connect that the table lists, and keeps their public keys.
 use super::discovery::{PublicKey, public_keys};
+use super::refused;
 use super::rejected::{Rejected, malformed, wrong};
 use crate::access::{Access, Gate};
 use crate::caller::Proof;
@@ -105,18 +106,14 @@ impl Issuers {
         let name = user_name(issuer, &claims);
         let time_us = |claim: &str| (claims[claim].as_f64().unwrap_or(0.0) * 1e6) as u64;
         if time_us("nbf") > gate.now_us().saturating_add(LEEWAY_US) {
-            let why = "the token is not valid yet";
-            return Err(
-                Refusal::new(Code::Denied, "cannot sign in with these credentials", why)
-                    .advice("Check the clocks of the issuer and of the cluster")
-                    .into(),
-            );
+            let advice = "Check the clocks of the issuer and of the cluster";
+            return Err(refused("the token is not valid yet").advice(advice).into());
         }
         let proof = Proof::Issuer {
-            url: issuer.url.clone(),
+            issuer: issuer.clone(),
             expires_us: time_us("exp").saturating_add(LEEWAY_US),
         };
-        let name = name.ok_or_else(|| wrong("the token has no verified name of a user"))?;
+        let name = name.map_err(wrong)?;
         let unknown = || wrong(format!("the token names {name}, who is no user"));
         Ok((access.user_named(name).ok_or_else(unknown)?, proof))
     }
@@ -136,9 +133,11 @@ impl Issuers {
             self.fetch(env, url.to_owned());
         }
         if known.is_stale || (keys.is_empty() && !known.is_current) {
-            let why = "this process has not yet been able to fetch the key that signed the token";
-            return Err(Refusal::new(Code::NotYet, "the issuer of the token", why)
-                .advice("Try again. If it lasts, the log of the process has the reason"));
+            let why = format!("the cluster has not yet been able to fetch the key from {url}");
+            let advice = "Try again. If it lasts, check that the issuer runs; the logs of the cluster have the reason";
+            return Err(Refusal::new(Code::NotYet, "cannot check the token", why)
+                .because(v1::StateCause::IssuerAway)
+                .advice(advice));
         }
         Ok(keys)
     }
@@ -177,18 +176,37 @@ fn verified_claims(
     Err(wrong(cause))
 }
 
-fn user_name<'a>(issuer: &v1::Issuer, claims: &'a Value) -> Option<&'a str> {
-    match issuer.name_claim.as_str() {
-        "" => claims["sub"].as_str(),
-        // Many issuers let their users enter any address.
-        "email" if claims["email_verified"].as_bool() != Some(true) => None,
-        claim => claims[claim].as_str(),
+fn user_name<'a>(issuer: &v1::Issuer, claims: &'a Value) -> Result<&'a str, String> {
+    let (claim, verified) = (issuer.claim(), &claims["email_verified"]);
+    // Many issuers let their users enter any address. Some send the flag as text.
+    if claim == "email" && *verified != true && *verified != "true" {
+        return Err("`email_verified` in the token is missing or not true".to_owned());
     }
+    let name = claims[claim].as_str();
+    name.ok_or_else(|| format!("the token has no name in the claim `{claim}`"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::{Env, Known, REFRESH_AFTER, STALE_AFTER};
+
+    #[test]
+    fn an_address_counts_only_if_it_is_verified() {
+        let issuer = dfs_wire::v1::Issuer {
+            name_claim: "email".into(),
+            ..Default::default()
+        };
+        for (flag, counts) in [
+            ("true", true),
+            ("\"true\"", true),
+            ("\"false\"", false),
+            ("null", false),
+        ] {
+            let claims = format!(r#"{{"email": "a@b", "email_verified": {flag}}}"#);
+            let claims = serde_json::from_str(&claims).expect("JSON");
+            assert_eq!(super::user_name(&issuer, &claims).is_ok(), counts, "{flag}");
+        }
+    }
 
     #[tokio::test]
     async fn tokens_wait_for_a_fetch_only_after_a_long_pause() {

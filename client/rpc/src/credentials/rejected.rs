@@ -1,5 +1,6 @@
 //! Keeps the answer to wrong credentials apart from their cause, which only administrators may learn.
-use dfs_wire::{Code, Refusal, v1};
+use super::refused;
+use dfs_wire::{Refusal, v1};
 
 #[derive(Debug)]
 pub(crate) struct Rejected {
@@ -32,11 +33,10 @@ impl From<Refusal> for Rejected {
 /// Unknown keys, wrong secrets and signatures, and unknown, disabled or revoked users all get this answer. So nobody
 /// learns from it whether a user or a key exists.
 pub(super) fn wrong(cause: impl Into<String>) -> Rejected {
-    let what = "cannot sign in with these credentials";
     let advice = "Check the profile and the variables DFSCTL_ACCESS_KEY, DFSCTL_SECRET_KEY and DFSCTL_TOKEN, or ask an \
                   administrator of the cluster for new credentials";
     Rejected {
-        answer: Refusal::new(Code::Denied, what, "they are wrong, or were revoked").advice(advice),
+        answer: refused("they are wrong, or were revoked").advice(advice),
         cause: cause.into(),
         user: None,
     }

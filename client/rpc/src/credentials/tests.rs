@@ -279,6 +279,16 @@ async fn tokens_of_a_configured_issuer_are_accepted() {
     assert_eq!(cause("sub"), ": the token names other, who is no user");
     rig.refuses(&signed(&key, "nbf", json!("tomorrow")));
     rig.refuses(&signed(&issuer_key(), "nbf", json!(now)));
+    // A stream that is open renews its caller, and sends no token again.
+    let header = right.to_header();
+    let open = rig
+        .verifier
+        .user_of(&rig.gate, header.as_bytes())
+        .expect("accepted");
+    rig.change(|table| table.issuers[0].name_claim = "sub".into());
+    open.renewed().expect("this is the default");
+    rig.change(|table| table.issuers[0].audience = "other".into());
+    assert!(open.renewed().is_err_and(|it| it.is_of_sign_in()));
     rig.change(|table| table.issuers.clear());
     rig.refuses(&right);
 }

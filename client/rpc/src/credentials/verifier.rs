@@ -1,7 +1,7 @@
 //! Finds the user whom credentials prove. Each call carries them, so the results are cached.
 use super::issuers::Issuers;
 use super::rejected::{Rejected, malformed, wrong};
-use super::{Credentials, access_key, token};
+use super::{Credentials, HEADER_BYTES_MAX, access_key, refused, token};
 use crate::access::{Access, Gate};
 use crate::caller::{Caller, Proof, Verified};
 use crate::tls::Presented;
@@ -49,6 +49,11 @@ impl Verifier {
     /// # Errors
     /// DENIED, or NOT_YET while the keys of an issuer are fetched.
     pub(crate) fn user_of(&self, gate: &Gate, header: &[u8]) -> Result<Caller, Rejected> {
+        if header.len() > HEADER_BYTES_MAX {
+            let why = format!("they are longer than {} KiB", HEADER_BYTES_MAX >> 10);
+            let advice = "Let the issuer of the token leave out claims, such as the groups";
+            return Err(refused(why).advice(advice).into());
+        }
         let (hash, now) = (self.hashing.sign(header), gate.env().now());
         let cached = self.cache.lock().get(&hash).cloned();
         if let Some(cached) = cached.filter(|it| it.lsn == gate.lsn() && now < it.until)

@@ -216,10 +216,6 @@ fn still_joining() -> Refusal {
 }
 
 fn sent_in_clear() -> Refusal {
-    Refusal::new(
-        Code::Denied,
-        "cannot sign in with these credentials",
-        "they were sent without TLS",
-    )
-    .advice("Connect with TLS. Others may have read these credentials, so have them replaced")
+    crate::credentials::refused("they were sent without TLS")
+        .advice("Connect with TLS. Others may have read these credentials, so have them replaced")
 }

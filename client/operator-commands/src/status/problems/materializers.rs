@@ -152,21 +152,10 @@ pub(super) fn unwell(
             let what = format!("the materializer of node {id} is opening its data");
             return Some(Problem::of(what).stops(is_silent(&seen.status.materializers)));
         }
-        Err(refusal) => {
-            let start = format!(
-                "start its process at {} again; if it hangs, end it first",
-                member.address
-            );
-            let without_risk = match is_drained(seen, member) {
-                true => "it was drained, so it can be removed".to_owned(),
-                false => format!("{start}; if it never comes back"),
-            };
-            let act = removal::advice(seen, id, &start, &without_risk);
-            (
-                format!("materializer of node {id}: {}", refusal.get().why),
-                act,
-            )
-        }
+        Err(refusal) => (
+            format!("materializer of node {id}: {}", refusal.get().why),
+            start_or_remove(seen, member),
+        ),
         Ok(reply) if reply.awaits_log => (
             format!("materializer of node {id} waits for the {}", reply.halted),
             format!(
@@ -204,8 +193,16 @@ fn is_far_behind(seen: &Seen, member: &v1::Member, reply: &v1::MaterializerStatu
         && seen.lag(member, Some(reply)) > BEHIND_RECORDS_MAX
 }
 
-fn is_drained(seen: &Seen, member: &v1::Member) -> bool {
-    member.draining && materializer_drains::awaited(seen, member.node_id).is_none()
+/// Advises what to do about a materializer that does not answer.
+fn start_or_remove(seen: &Seen, member: &v1::Member) -> String {
+    let (id, address) = (member.node_id, &member.address);
+    let start = format!("start its process at {address} again; if it hangs, end it first");
+    let is_drained = member.draining && materializer_drains::awaited(seen, id).is_none();
+    let without_risk = match is_drained {
+        true => "it was drained, so it can be removed".to_owned(),
+        false => format!("{start}; if it never comes back"),
+    };
+    removal::advice(seen, id, &start, &without_risk)
 }
 
 /// Advises how to replace a materializer. Its directory may hold the only remaining state, so it is kept until

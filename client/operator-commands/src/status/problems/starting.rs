@@ -2,6 +2,7 @@
 //! Pure.
 use super::clocks;
 use crate::status::Seen;
+use dfs_wire::v1::StateCause;
 use dfs_wire::{Code, Refusal};
 
 /// A process opens its units one after the other. Small ones report to the sequencer within this time.
@@ -17,7 +18,8 @@ pub(super) fn has_just_started(seen: &Seen, address: &str) -> bool {
 /// Returns whether the role answers that it is opening its data. This takes long if there is much.
 pub(super) fn is_opening<T>(answer: &Result<T, Refusal>) -> bool {
     let refusal = answer.as_ref().err();
-    refusal.is_some_and(|refusal| refusal.code() == Code::NotYet)
+    refusal
+        .is_some_and(|it| it.code() == Code::NotYet && it.state_cause() != StateCause::IssuerAway)
 }
 
 /// Returns whether one of these units is opening its data.
