@@ -1,7 +1,7 @@
 //! Changes attributes of one entry, or of everything below it, for chmod and chown.
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::{Call, ResolvedAddress};
-use dfs_fs::{Address, AttrChange, Code, Entry, Fs, Kind, Refusal};
+use dfs_fs::{Address, AttrChange, Code, Entry, Fs, Kind, Refusal, When};
 use futures::{StreamExt, TryStreamExt};
 
 /// The number of changes in flight: each waits for the log, and many share one write of it.
@@ -47,10 +47,13 @@ pub async fn change(
     let mut changed = Changed::default();
     match first {
         Ok(lsn) => changed = Changed { entries: 1, lsn },
-        Err(refusal) if refusal.code() == Code::Denied => report(refusal.into()),
+        Err(refusal) if refusal.code() == Code::Denied && !refusal.is_of_sign_in() => {
+            report(refusal.into())
+        }
         Err(refusal) => return Err(refusal.into()),
     }
-    let walk = place.fs.walk_deep(&place.at, place.when, usize::MAX);
+    let when = moment_of(call, place, changed.lsn);
+    let walk = place.fs.walk_deep(&place.at, when, usize::MAX);
     let sent = walk.map_ok(|it| it.walked).try_filter_map(async |walked| {
         let left_out = walked.entry.kind == Kind::Symlink && below != Below::All;
         Ok((!left_out).then_some(walked))
@@ -71,10 +74,18 @@ pub async fn change(
             // The entry was removed after it was listed.
             Ok(Err(refusal)) if refusal.code() == Code::NotFound => {}
             Ok(Err(refusal)) | Err(refusal) => match refusal.code() {
-                Code::Denied => report(refusal.into()),
+                Code::Denied if !refusal.is_of_sign_in() => report(refusal.into()),
                 _ => return Err(refusal.into()),
             },
         }
     }
     Ok(changed)
+}
+
+/// Returns the moment at which a tree is listed after its top was changed at `lsn`. Later, another tree may have its path.
+pub(crate) fn moment_of(call: &Call, place: &ResolvedAddress, lsn: u64) -> When {
+    match call.options.dry_run || lsn == 0 {
+        true => place.when,
+        false => When::Lsn(lsn),
+    }
 }

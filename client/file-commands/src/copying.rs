@@ -264,7 +264,7 @@ fn stops(failure: &Failure) -> bool {
         Exit::NoSpace,
         Exit::State,
     ];
-    all.contains(&failure.exit)
+    all.contains(&failure.exit) || failure.is_of_sign_in
 }
 
 /// The progress of the copy of a directory.

@@ -258,10 +258,14 @@ pub fn unset_failure(unset: &NotKept) -> Failure {
     };
     let name = unset.attribute.name();
     let failure = Failure::from(unset.first.refusal.clone());
+    let advice = match failure.exit {
+        Exit::NotFound => "It was moved or removed during the transfer; run this again".to_owned(),
+        _ => format!("The contents are complete. {}", failure.advice),
+    };
     Failure {
         exit: Exit::Partial,
         what: format!("cannot set the {name} of {first}{others}"),
-        advice: format!("The contents are complete. {}", failure.advice),
+        advice,
         ..failure
     }
 }

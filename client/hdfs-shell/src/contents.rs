@@ -346,7 +346,8 @@ async fn merge(
 }
 
 async fn parts(location: Location) -> ShellResult<Vec<Location>> {
-    if !location.stat().await?.is_directory() {
+    let (location, entry) = location.pinned().await?;
+    if !entry.is_directory() {
         return Ok(vec![location]);
     }
     let entries = location.list().await?;

@@ -1,6 +1,7 @@
 //! Gets a tree. Lists it with its contents at one LSN, writes files under temporary names, makes them durable and
 //! renames them. Sets the times of directories last.
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
@@ -30,6 +31,8 @@ pub(super) struct Directory {
     /// The attributes of the directory if it existed before. Then it may hold unfinished files of an earlier
     /// transfer.
     before: OnceLock<v1::Attr>,
+    /// Only for the top of a tree: the directory that was made or found. It is open, so that its inode stays the same.
+    held: Option<OnceLock<File>>,
 }
 
 /// See [`Transfers::get_tree`](crate::Transfers::get_tree).
@@ -50,7 +53,7 @@ pub(crate) async fn get(
     }
     let get = Arc::new(Get::new(fs, options, progress, moment.when()));
     if root.is_directory() {
-        let root = Directory::new(local.to_owned(), remote.clone(), &root);
+        let root = Directory::top(local.to_owned(), remote.clone(), &root);
         let jobs = get.options.jobs;
         schedule::run(fs.env(), get.clone(), root, jobs).await;
         get.close().await;
@@ -65,12 +68,20 @@ pub(crate) async fn get(
 }
 
 impl Directory {
-    pub(super) fn new(local: PathBuf, remote: Address, entry: &Entry) -> Directory {
+    pub(super) fn top(local: PathBuf, remote: Address, entry: &Entry) -> Directory {
+        Directory {
+            held: Some(OnceLock::new()),
+            ..Directory::new(local, remote, entry)
+        }
+    }
+
+    fn new(local: PathBuf, remote: Address, entry: &Entry) -> Directory {
         Directory {
             local,
             remote,
             attr: attr_of(entry),
             before: OnceLock::new(),
+            held: None,
         }
     }
 }
@@ -79,7 +90,11 @@ impl Get {
     /// Makes the directory if it does not exist. Its owner can change it until it is finished.
     async fn make(&self, directory: &Directory) -> Result<(), Refusal> {
         let (path, opened) = (directory.local.clone(), self.opened.clone());
-        let make = move || match std::fs::create_dir(&path) {
+        let mode = match self.options.keep_attr {
+            true => directory.attr.mode,
+            false => 0o777,
+        };
+        let make = move || match local::make_directory(&path, mode) {
             Ok(()) => Ok(None),
             Err(e) if e.kind() == std::io::ErrorKind::AlreadyExists => {
                 let found = local::look(&path)?;
@@ -99,7 +114,33 @@ impl Get {
                 let _ = directory.before.set(before); // a directory is made only once
             }
         }
+        if let Some(held) = &directory.held {
+            let path = directory.local.clone();
+            if let Ok(open) = self.fs.env().blocking(move || File::open(path)).await {
+                let _ = held.set(open);
+            }
+        }
         Ok(())
+    }
+
+    /// Refuses a top that was moved or replaced. Its attributes would go to another directory.
+    async fn check_in_place(&self, directory: &Directory) -> Result<(), Refusal> {
+        let held = directory.held.as_ref().and_then(OnceLock::get);
+        let Some(Ok(held)) = held.map(File::try_clone) else {
+            return Ok(());
+        };
+        let path = directory.local.clone();
+        let is_gone = move || unfinished::is_at(&held, &path).is_ok_and(|is_at| !is_at);
+        if !self.fs.env().blocking(is_gone).await {
+            return Ok(());
+        }
+        self.opened.forget(&directory.local);
+        let why =
+            "it was moved or replaced during the transfer, so it has only a part of the entries";
+        let refusal = Refusal::new(Code::Conflict, directory.local.display().to_string(), why);
+        Err(refusal
+            .advice("Look at it, and get the tree again")
+            .about(Subject::Entry))
     }
 
     async fn complete(&self, directory: &Directory) {
@@ -211,6 +252,11 @@ impl Way for Get {
     }
 
     async fn finish(&self, directory: &Directory) {
-        self.complete(directory).await;
+        match self.check_in_place(directory).await {
+            Ok(()) => self.complete(directory).await,
+            Err(refusal) => self
+                .tally
+                .failed(&directory.local, &directory.remote, refusal),
+        }
     }
 }

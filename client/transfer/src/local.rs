@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::fs::{self, DirEntry, File, Metadata, ReadDir};
 use std::io::{self, ErrorKind};
 use std::os::unix::ffi::OsStringExt;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use dfs_fs::Kind;
@@ -47,6 +47,14 @@ impl Found {
         let (s, ns) = self.ctime;
         s.saturating_mul(1_000_000).saturating_add(ns / 1000).max(0) as u64
     }
+}
+
+/// Makes a directory that will get this mode when it is complete. Until then, it is as private, and its owner can fill it.
+pub(crate) fn make_directory(path: &Path, later_mode: u32) -> io::Result<()> {
+    // Its group is not the final one yet, so that gets no more than everybody.
+    let of_all = later_mode & 0o007;
+    let mode = 0o700 | later_mode & (of_all << 3 | of_all);
+    fs::DirBuilder::new().mode(mode).create(path)
 }
 
 /// Reads the metadata of the entry at `path`. Does not follow a symlink.
@@ -199,6 +207,16 @@ impl std::error::Error for InUse {}
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_private_directory_is_private_from_its_beginning() {
+        let top = tempfile::tempdir().unwrap();
+        for later in [0o700, 0o750, 0o500] {
+            let path = top.path().join(later.to_string());
+            make_directory(&path, later).unwrap();
+            assert_eq!(look(&path).unwrap().attr.mode & 0o777, 0o700);
+        }
+    }
 
     /// Damage has its own code, and no retry can repair it. Other errors must not have that code.
     #[test]

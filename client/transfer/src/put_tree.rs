@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use dfs_fs::{Address, Entry, Fs, Kind, UNFINISHED_PREFIX, When};
+use dfs_fs::{Address, Consistency, Entry, Fs, Kind, UNFINISHED_PREFIX, When};
 use dfs_wire::{Code, Refusal, Subject};
 
 use super::listing::{self, Listed, Named};
@@ -34,6 +34,8 @@ pub(super) struct Directory {
     found: Found,
     /// The entry at `remote`, as far as the listing of the directory above shows it.
     there: There,
+    /// The directory that was made or found at `remote`.
+    inode: OnceLock<u64>,
     /// The entries of the directory at the target, once all of them are known.
     holds: OnceLock<HashMap<Bytes, Entry>>,
     /// Unfinished files of transfers in the directory.
@@ -90,6 +92,7 @@ impl Directory {
             remote,
             found: *found,
             there: There::Unknown,
+            inode: OnceLock::new(),
             holds: OnceLock::new(),
             unfinished: OnceLock::new(),
             touched: Arc::default(),
@@ -104,6 +107,18 @@ impl Directory {
             None => There::Unknown,
             Some(holds) => There::from(holds.get(name).cloned()),
         }
+    }
+
+    /// Refuses another directory than the one that has got the first entries. 0 stands for an unknown inode.
+    fn check_is(&self, inode: u64) -> Result<(), Refusal> {
+        if self.inode.get().is_none_or(|it| [0, inode].contains(it)) || inode == 0 {
+            return Ok(());
+        }
+        let why = "another directory has taken its place during the transfer, so each has only a part of the entries";
+        let refusal = Refusal::new(Code::Conflict, self.remote.to_string(), why);
+        let advice =
+            "Check its entries, mode and owner, and put the tree again if it should go there";
+        Err(refusal.advice(advice).about(Subject::Entry))
     }
 
     fn below(&self, local: PathBuf, remote: Address, name: &[u8], found: &Found) -> Directory {
@@ -179,6 +194,7 @@ impl Put {
                 let differs = attr != directory.found.attr;
                 directory.differs.store(differs, Ordering::Relaxed);
                 self.committed(&made);
+                let _ = directory.inode.set(made.inode);
                 let _ = directory.holds.set(HashMap::new());
                 if let Some(touched) = &directory.parent_touched {
                     touched.store(true, Ordering::Relaxed);
@@ -202,6 +218,7 @@ impl Put {
             let refusal = Refusal::new(Code::WrongKind, directory.remote.to_string(), why);
             return Err(refusal.found(entry.kind.into()).about(Subject::Entry));
         }
+        let _ = directory.inode.set(entry.inode);
         let is_opened = self.open(&directory.remote, entry).await;
         let differs = is_opened || !same_attr(&self.fs, entry, &directory.found);
         directory.differs.store(differs, Ordering::Relaxed);
@@ -244,6 +261,11 @@ impl Put {
 
     async fn complete(&self, directory: &Directory) -> Result<(), Refusal> {
         let at = &directory.remote;
+        // Only the top is worth a request. For the others, the answer to their attributes has the inode.
+        if directory.parent_touched.is_none() && !self.fs.is_dry_run() {
+            let newest = self.fs.with_consistency(Consistency::Linearizable);
+            directory.check_is(Box::pin(newest.stat(at, When::Head)).await?.inode)?;
+        }
         let cleared = self.clear(directory).await;
         let mut unset = match self.options.xattrs {
             true => extended::put(self, &directory.local, at).await,
@@ -260,7 +282,9 @@ impl Put {
                 .fs
                 .set_attr(at, change(&self.fs, &directory.found.attr))
                 .await;
+            let inode = set.as_ref().map_or(0, |it| it.inode);
             unset.extend(self.noted(set)?);
+            directory.check_is(inode)?;
         }
         self.tally.unset(&directory.local, at, unset);
         cleared

@@ -24,7 +24,7 @@ pub struct Args {
     /// Local files, and then the file in the cluster
     #[arg(required = true, num_args = 2.., value_names = ["LOCAL", "ADDRESS"])]
     paths: Vec<OsString>,
-    /// Create the file if it does not exist
+    /// Create the file if it does not exist, unless --if-size expects bytes
     #[arg(long)]
     create: bool,
     /// Append only if the file has exactly this many bytes before the first append

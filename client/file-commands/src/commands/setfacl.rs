@@ -1,12 +1,12 @@
 //! `dfsctl setfacl`: changes the ACL of an entry, and the default ACL for new entries in a directory.
-use crate::links;
+use crate::{attributes, links};
 use dfs_cli::acl::{self, Perms, Spec, for_kind, with_x_decided};
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::figures;
 use dfs_cli::owner::{IdOf, Unknown, Wanted};
 use dfs_cli::wrote::Wrote;
 use dfs_cli::{Call, ResolvedAddress};
-use dfs_fs::{Kind, v1};
+use dfs_fs::{Kind, When, v1};
 use futures::TryStreamExt;
 use serde_json::json;
 use std::ffi::OsString;
@@ -118,7 +118,8 @@ async fn set(call: &Call, path: &OsString, args: &Args, named: &Named) -> Outcom
         true => {
             let wanted = with_x_decided(change.clone(), &seen);
             let first = place.fs.set_acl(&place.at, wanted).await?;
-            let (below, lsn) = below(&place, change).await?;
+            let when = attributes::moment_of(call, &place, first.lsn);
+            let (below, lsn) = below(&place, when, change).await?;
             (below + 1, lsn.max(first.lsn))
         }
         false => {
@@ -145,8 +146,8 @@ async fn set(call: &Call, path: &OsString, args: &Args, named: &Named) -> Outcom
 }
 
 /// Changes everything below a directory. Returns the number of entries and the last LSN.
-async fn below(place: &ResolvedAddress, change: &v1::SetAcl) -> Outcome<(u64, u64)> {
-    let mut walk = place.fs.walk_deep(&place.at, place.when, usize::MAX);
+async fn below(place: &ResolvedAddress, when: When, change: &v1::SetAcl) -> Outcome<(u64, u64)> {
+    let mut walk = place.fs.walk_deep(&place.at, when, usize::MAX);
     let (mut entries, mut lsn) = (0, 0);
     while let Some(reached) = walk.try_next().await? {
         let found = reached.walked;

@@ -42,7 +42,7 @@ impl Fs {
     }
 
     /// Appends to the file, or makes it with these bytes. Other clients may make, move or remove it while the source is read.
-    /// A missing file counts as empty for `if_size`.
+    /// With an `if_size` above 0, a missing file is not made.
     pub async fn create_or_append(
         &self,
         at: &Address,

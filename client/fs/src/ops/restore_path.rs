@@ -6,6 +6,7 @@
 mod links;
 
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 
 use bytes::Bytes;
 use dfs_wire::limits::PATH_BYTES_MAX;
@@ -17,7 +18,7 @@ use super::safeguard::{Safeguard, Threatened};
 use crate::address::{Address, MAIN_TREE};
 use crate::entry::{Committed, Entry, Kind, Page};
 use crate::fs::Fs;
-use crate::when::When;
+use crate::when::{Consistency, When};
 use links::Separated;
 
 /// The entries that are changed at the same time: half of the slots of a session.
@@ -54,6 +55,8 @@ pub struct Restore {
     separated: Vec<Separated>,
     /// The path that is restored. Nothing above it gets its attributes back.
     top: Address,
+    /// The directory that the restore has first seen at `top`.
+    top_inode: OnceLock<u64>,
     /// The restore has read nothing of the present before this LSN.
     begun_lsn: u64,
     last_lsn: u64,
@@ -181,6 +184,7 @@ impl Fs {
             tasks,
             separated: Vec::new(),
             top,
+            top_inode: OnceLock::new(),
             begun_lsn,
             last_lsn: 0,
             safeguard: Safeguard::default(),
@@ -238,6 +242,25 @@ impl Restore {
         std::mem::take(&mut self.refused_quotas)
     }
 
+    /// Refuses to go on in another directory, whose entries the user never meant to replace.
+    async fn check_top(&self) -> Result<(), Refusal> {
+        if self.work.only_missing || self.work.fs.dry_run {
+            return Ok(());
+        }
+        let newest = self.work.fs.with_consistency(Consistency::Linearizable);
+        // The step itself reports what is wrong with the path.
+        let Ok(found) = newest.stat(&self.top, When::Head).await else {
+            return Ok(());
+        };
+        if *self.top_inode.get_or_init(|| found.inode) == found.inode {
+            return Ok(());
+        }
+        let what = format!("cannot finish the restore of {}", self.top);
+        let why = "another directory has taken its place during the restore";
+        let advice = "Look at that directory first: another restore would remove its entries";
+        Err(Refusal::new(Code::Conflict, what, why).advice(advice))
+    }
+
     /// Makes the next changes, and returns them; there may be none. Returns `None` at the end. After a refusal, begin
     /// another restore.
     pub async fn next_steps(&mut self) -> Result<Option<Vec<RestoreStep>>, Refusal> {
@@ -261,8 +284,16 @@ impl Restore {
                 }
                 work.entries(pairs).await?
             }
-            Some(Task::List(paths, after)) => or_skipped(work.list(&paths, &after).await, &paths)?,
+            Some(Task::List(paths, after)) => {
+                let listing = Box::pin(work.list(&paths, &after));
+                let (listed, checked) = futures::join!(listing, Box::pin(self.check_top()));
+                checked?;
+                or_skipped(listed, &paths)?
+            }
             Some(Task::Finish { paths, is_reported }) => {
+                if paths.to == self.top {
+                    Box::pin(self.check_top()).await?;
+                }
                 or_skipped(work.finish(&paths, is_reported).await, &paths)?
             }
             Some(Task::Quota(paths)) => {
@@ -293,7 +324,7 @@ fn or_skipped(progress: Result<Progress, Refusal>, paths: &Paths) -> Result<Prog
     let is_of_entry = matches!(
         refusal.code(),
         Code::Denied | Code::NotFound | Code::Exists | Code::WrongKind | Code::Conflict
-    );
+    ) && !refusal.is_of_sign_in();
     if !is_of_entry && refusal.state_cause() != v1::StateCause::HistoryOff {
         return Err(refusal);
     }

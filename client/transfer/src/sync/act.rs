@@ -331,7 +331,7 @@ impl Act {
         let from = get.fs.address_below(from, path, get.when).await?;
         let to = local::below(to, path);
         let entry = get.fs.stat(&from, get.when).await?;
-        let root = get_tree::Directory::new(to, from, &entry);
+        let root = get_tree::Directory::top(to, from, &entry);
         schedule::run(&self.env, get.clone(), root, jobs).await;
         Ok(())
     }
@@ -383,7 +383,8 @@ impl Act {
             Way::Get(Getting { to, .. }) => {
                 let to = local::below(to, path);
                 let is_there = |to: &Path| to.symlink_metadata().is_ok_and(|it| it.is_dir());
-                let made = move || match std::fs::create_dir(&to) {
+                let mode = node.attr.mode;
+                let made = move || match local::make_directory(&to, mode) {
                     Ok(()) => Ok(true),
                     Err(_) if is_there(&to) => Ok(false),
                     Err(e) => Err(local::refusal("making", &to, &e)),

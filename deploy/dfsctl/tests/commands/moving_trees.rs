@@ -2,24 +2,25 @@
 use crate::system::{Ended, Paused, System, until};
 use std::process::Stdio;
 
-/// Runs a command, and runs `steps` as soon as `/to` exists. The last directory of `/from` has a file.
-fn interrupted(line: &str, steps: &str) -> (System, Ended) {
+/// Runs `before`, starts a command, and runs `steps` as soon as `/to` has an entry. The last directory of `/from` has a file.
+fn interrupted(before: &str, line: &str, steps: &str) -> (System, Ended) {
     let system = System::up();
     let many = (0..300).map(|number| format!("/from/{number}"));
     system.ok(["mkdir", "-p", "/from/z"]
         .map(String::from)
         .into_iter()
         .chain(many));
-    system.steps("touch /from/z/f; chmod 700 /from");
+    system.steps("touch /from/z/f; mkdir -p /theirs/z; touch /theirs/z/own; chmod 700 /theirs");
+    system.steps(before);
     let mut command = system.command(line.split(' '));
     let running = command.stderr(Stdio::piped()).spawn().expect("it runs");
     // The command stays stopped during the pauses of the loop, in which it could end.
     let mut paused = Some(Paused::new(running.id()));
     until("began", || {
         paused = None;
-        dfs_env::hold_thread(std::time::Duration::from_millis(50));
+        dfs_env::hold_thread(std::time::Duration::from_millis(30));
         paused = Some(Paused::new(running.id()));
-        (system.run(["test", "-e", "/to"]).code == 0).then_some(())
+        (!system.run(["ls", "/to"]).stdout.is_empty()).then_some(())
     });
     system.steps(steps);
     drop(paused);
@@ -31,7 +32,7 @@ fn interrupted(line: &str, steps: &str) -> (System, Ended) {
 
 #[test]
 fn a_copy_does_not_make_its_moved_target_again() {
-    let (system, ended) = interrupted("cp -q -r /from /to", "mv /to /moved");
+    let (system, ended) = interrupted("chmod 700 /from", "cp -q -r /from /to", "mv /to /moved");
     assert_eq!(ended.code, 3, "{}", ended.stderr);
     assert_eq!(
         ended.stderr.matches("error: ").count(),
@@ -44,9 +45,31 @@ fn a_copy_does_not_make_its_moved_target_again() {
 
 #[test]
 fn a_sync_fills_a_directory_that_somebody_else_has_made() {
-    let (system, ended) = interrupted("sync -q /from /to", "mkdir -p /to/z");
+    let (system, ended) = interrupted("chmod 700 /from", "sync -q /from /to", "mkdir /to/z");
     assert_eq!(ended.code, 0, "{}", ended.stderr);
     system.steps("test -e /to/z/f");
+}
+
+#[test]
+fn a_restore_leaves_a_directory_alone_that_takes_the_place_of_its_target() {
+    let (before, line) = ("snapshot create / s", "restore -q /from@snap/s --to /to");
+    let (system, ended) = interrupted(before, line, "mv /to /moved; mv /theirs /to");
+    assert_ne!(ended.code, 0);
+    assert!(
+        ended.stderr.contains("has taken its place"),
+        "{}",
+        ended.stderr
+    );
+    system.steps("test -e /to/z/own");
+    assert!(system.steps("ls -ld /to").contains("drwx------"));
+}
+
+#[test]
+fn a_put_notices_that_its_target_was_replaced() {
+    let (before, line) = ("get /from local", "put -q -j 1 local /to");
+    let (system, ended) = interrupted(before, line, "mv /to /moved; mv /theirs /to");
+    assert_eq!(ended.code, 9, "{}", ended.stderr);
+    assert!(system.steps("ls -ld /to").contains("drwx------"));
 }
 
 /// The command stays within its tree.
