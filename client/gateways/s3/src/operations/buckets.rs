@@ -17,6 +17,9 @@ use std::sync::Arc;
 /// The buckets in one answer, as in S3.
 const BUCKETS_MAX: i32 = 10_000;
 
+/// A bucket that is changed during so many attempts to remove it counts as not empty.
+const REMOVALS_MAX: u32 = 4;
+
 fn not_empty() -> S3Error {
     let message = "The bucket has objects or versions, or entries that only `dfsctl ls` shows.";
     error(S3ErrorCode::BucketNotEmpty, message)
@@ -199,17 +202,26 @@ impl Visit {
                     .await?;
             }
         }
-        // If a file has replaced the directory, the condition prevents its removal.
-        let fs = self.fs()?.with_if_lsn(Some(self.bucket(name).await?.lsn));
-        let at = self.address(name, "")?.bucket;
-        match Box::pin(fs.remove(&at, false)).await {
-            Ok(removed) => self.saw(removed.lsn),
-            Err(refusal) if refusal.code() == Code::NotEmpty => {
-                return Err(self.missing(name, not_empty()).await);
-            }
-            Err(refusal) => return Err(refused(refusal)),
-        }
+        Box::pin(self.remove_directory(name)).await?;
         self.gateway.known_rules.forget(name);
         Ok(S3Response::new(dto::DeleteBucketOutput::default()))
+    }
+
+    async fn remove_directory(&self, name: &str) -> S3Result<()> {
+        let at = self.address(name, "")?.bucket;
+        for _ in 0..REMOVALS_MAX {
+            // If a file has replaced the directory, the condition prevents its removal.
+            let fs = self.fs()?.with_if_lsn(Some(self.bucket(name).await?.lsn));
+            match Box::pin(fs.remove(&at, false)).await {
+                Ok(removed) => {
+                    self.saw(removed.lsn);
+                    return Ok(());
+                }
+                Err(refusal) if refusal.code() == Code::Conflict => {}
+                Err(refusal) if refusal.code() == Code::NotEmpty => break,
+                Err(refusal) => return Err(refused(refusal)),
+            }
+        }
+        Err(self.missing(name, not_empty()).await)
     }
 }

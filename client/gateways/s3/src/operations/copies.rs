@@ -1,5 +1,5 @@
-//! Copies an object by reference. The bytes pass the gateway only for a new checksum, for a part of an upload, and if
-//! source and target are used with the permissions of different users.
+//! Copies an object by reference. The bytes pass the gateway only for a new checksum, for a part of an upload, for a
+//! source that is replaced again and again, and if source and target are used with the permissions of different users.
 use super::locks::lock_headers;
 use super::reads::Conditions;
 use super::writes::new_version;
@@ -20,7 +20,7 @@ use s3s::dto::{self, ETagCondition};
 use s3s::{S3ErrorCode, S3Request, S3Response, S3Result};
 use std::ops::Range;
 
-/// The source may be replaced between its lookup and the copy.
+/// The source may be replaced between its lookup and the copy. The last attempt reads its bytes, which stay the same.
 const ATTEMPTS_MAX: u32 = 4;
 
 struct Source {
@@ -246,6 +246,7 @@ impl Visit {
         found: Found,
         to: &ObjectAddress,
         changes: &Changes,
+        is_last_attempt: bool,
     ) -> S3Result<(v1::PutObject, Option<v1::Content>, v1::ObjectDetails)> {
         let said = changes
             .details
@@ -267,6 +268,7 @@ impl Visit {
         let (reader, algorithm) = (source.visit.fs()?, Algorithm::of(details.checksum.as_ref()));
         if reader.is_same_client(&self.client()?.fs)
             && changes.algorithm.is_none_or(|it| Some(it) == algorithm)
+            && (!is_last_attempt || source.has_key_of(to))
         {
             put.source = Some(v1::put_object::Source::CopyOf(v1::CopiedObject {
                 bucket: Bytes::copy_from_slice(source.at.bucket.path()),
@@ -303,7 +305,7 @@ impl Visit {
             changes.check_not_same(&source, &to)?;
         }
         let mut before = None;
-        for _ in 0..ATTEMPTS_MAX {
+        for attempt in 1..=ATTEMPTS_MAX {
             let found = self.find_source(&source, None).await?;
             let mut needed = condition.clone();
             let now = (found.object.order, found.info.clone());
@@ -321,8 +323,8 @@ impl Visit {
                     Some(Box::pin(self.authorize_tags(&source, tags, bucket, &to.key)).await?);
             }
             let writer: &Visit = with_tags.as_deref().unwrap_or(self);
-            let (put, content, details) =
-                Box::pin(writer.copy_of(&source, found, &to, &changes)).await?;
+            let copy = writer.copy_of(&source, found, &to, &changes, attempt == ATTEMPTS_MAX);
+            let (put, content, details) = Box::pin(copy).await?;
             let put = v1::PutObject { lock, ..put };
             let (e_tag, checksum) = (etag(&put.etag), details.checksum.as_ref());
             let done = match writer.change(&to, Change::Put(put), needed, content).await {

@@ -6,7 +6,7 @@ use crate::details::{self, etag, id_of, said, timestamp};
 use crate::errors::{Answer, error, invalid, lacking, no_such_bucket, no_such_key};
 use crate::incoming::{Incoming, Purpose};
 use crate::presign::escaped;
-use crate::visit::{Visit, details_of};
+use crate::visit::{Found, Visit, details_of};
 use dfs_env::hex;
 use dfs_fs::{ObjectAddress, Seen};
 use dfs_wire::limits::FILE_BYTES_MAX;
@@ -164,6 +164,10 @@ fn joined_details(upload: &Upload, named: &[Named]) -> S3Result<v1::ObjectDetail
     }
     details.upload = upload.number;
     Ok(details)
+}
+
+fn is_made_by(found: &Found, upload_id: &str, etag: &str) -> bool {
+    Some(found.details.upload) == id_of(upload_id) && found.info.etag == etag
 }
 
 impl Visit {
@@ -435,8 +439,7 @@ impl Visit {
             found => found,
         };
         if let Ok(found) = &found
-            && Some(found.details.upload) == id_of(id)
-            && found.info.etag == etag
+            && is_made_by(found, id, etag)
         {
             return Ok((found.details.clone(), found.version_id()));
         }
@@ -458,7 +461,21 @@ impl Visit {
         let at = self.address(&input.bucket, &input.key)?;
         let named = named_parts(input.multipart_upload.take())?;
         let text = joined_etag(&named);
-        let joined = Box::pin(self.join(&at, &mut input, named)).await?;
+        let joined = match Box::pin(self.join(&at, &mut input, named)).await {
+            // The object that does not meet the condition may be the result of an earlier attempt.
+            Err(unmet) if *unmet.code() == S3ErrorCode::PreconditionFailed => {
+                match Box::pin(self.find(&at, None, None)).await {
+                    Ok(found) if is_made_by(&found, &input.upload_id, &text) => {
+                        Some((found.details.clone(), found.version_id()))
+                    }
+                    Err(it) if it.status_code().is_some_and(|it| it.is_server_error()) => {
+                        return Err(it);
+                    }
+                    _ => return Err(unmet),
+                }
+            }
+            joined => joined?,
+        };
         let (details, version_id) = match joined {
             Some(joined) => joined,
             None => Box::pin(self.joined_before(&at, &input, &text)).await?,

@@ -72,6 +72,50 @@ fn a_race_for_a_setting_gives_no_false_error() {
         tag();
         assert_eq!(race(untag, untag), 204);
         let deleted = race(|| s3.ask(&format!("DELETE /raced{round}")).status, tag);
-        assert!(matches!(deleted, 204 | 503), "{deleted}");
+        assert_eq!(deleted, 204);
     }
+}
+
+/// A client repeats a request that has not been answered yet.
+#[test]
+fn both_attempts_of_a_conditional_completion_succeed() {
+    let (_system, s3) = Client::up();
+    let begin = |key: u32| {
+        let id = s3
+            .ok(&format!("POST /my-bucket/{key}?uploads="), "")
+            .all("UploadId")
+            .remove(0);
+        let part = s3.ok(
+            &format!("PUT /my-bucket/{key}?partNumber=1&uploadId={id}"),
+            "bytes",
+        );
+        let parts = format!(
+            "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{}</ETag></Part></CompleteMultipartUpload>",
+            part.header("etag")
+        );
+        (format!("POST /my-bucket/{key}?uploadId={id}"), parts)
+    };
+    let complete = |(line, parts): &(String, String)| {
+        let answer = s3.with(line, &[("if-none-match", "*")], parts);
+        answer.all("Code")
+    };
+    for key in 0..ROUNDS / 2 {
+        let (own, other) = (begin(key), begin(key));
+        let succeeds = || assert_eq!(complete(&own), [""; 0]);
+        race(succeeds, succeeds);
+        assert_eq!(complete(&other), ["PreconditionFailed"]);
+    }
+}
+
+#[test]
+fn a_source_that_is_replaced_all_the_time_is_copied() {
+    let (_system, s3) = Client::up();
+    s3.ok(PUT, "first");
+    let copy = || {
+        for _ in 0..ROUNDS {
+            assert_eq!(s3.with("PUT /my-bucket/copy", &[ITSELF], "").status, 200);
+        }
+    };
+    let replace = || (0..3 * ROUNDS).for_each(|it| drop(s3.ok(PUT, &it.to_string())));
+    race(copy, || race(replace, replace));
 }
