@@ -135,8 +135,7 @@ impl Get {
             return Ok(());
         }
         self.opened.forget(&directory.local);
-        let why =
-            "it was moved or replaced during the transfer, so it has only a part of the entries";
+        let why = "it was moved during the transfer; a directory in its place got some files, which replaced those of the same names";
         let refusal = Refusal::new(Code::Conflict, directory.local.display().to_string(), why);
         Err(refusal
             .advice("Look at it, and get the tree again")

@@ -111,10 +111,11 @@ impl Directory {
 
     /// Refuses another directory than the one that has got the first entries. 0 stands for an unknown inode.
     fn check_is(&self, inode: u64) -> Result<(), Refusal> {
-        if self.inode.get().is_none_or(|it| [0, inode].contains(it)) || inode == 0 {
+        let own = self.inode.get().copied().unwrap_or(0);
+        if own == 0 || inode == 0 || own == inode {
             return Ok(());
         }
-        let why = "another directory has taken its place during the transfer, so each has only a part of the entries";
+        let why = "another directory has taken its place during the transfer; some files went there, and replaced those of the same names";
         let refusal = Refusal::new(Code::Conflict, self.remote.to_string(), why);
         let advice =
             "Check its entries, mode and owner, and put the tree again if it should go there";
