@@ -103,9 +103,9 @@ impl Call {
     }
 
     /// Does the same for one of several arguments, with the problem of the cluster that has caused it. Returns an error if
-    /// the reader of the output has gone.
+    /// the reader of the output has gone, or the credentials have ended.
     pub async fn argument_failed(&self, failure: Failure) -> Outcome {
-        if failure.silent {
+        if failure.ends_command() {
             return Err(failure);
         }
         self.failed(&Box::pin(self.connections.explained(failure)).await);

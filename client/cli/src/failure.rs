@@ -119,6 +119,17 @@ impl Failure {
         )
     }
 
+    /// See [`Refusal::denies_object`].
+    pub fn denies_object(&self) -> bool {
+        self.exit == Exit::Denied && !self.is_of_sign_in
+    }
+
+    /// Returns whether further arguments should not be tried. A cluster that was unusable from the start fails at once,
+    /// but one that refuses the credentials later delays each answer.
+    pub fn ends_command(&self) -> bool {
+        self.silent || self.is_of_sign_in && self.unusable.is_none()
+    }
+
     pub(crate) fn due_to(self, unusable: Unusable) -> Failure {
         Failure {
             unusable: Some(Box::new(unusable)),

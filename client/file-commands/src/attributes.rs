@@ -47,9 +47,7 @@ pub async fn change(
     let mut changed = Changed::default();
     match first {
         Ok(lsn) => changed = Changed { entries: 1, lsn },
-        Err(refusal) if refusal.code() == Code::Denied && !refusal.is_of_sign_in() => {
-            report(refusal.into())
-        }
+        Err(refusal) if refusal.denies_object() => report(refusal.into()),
         Err(refusal) => return Err(refusal.into()),
     }
     let when = moment_of(call, place, changed.lsn);
@@ -73,10 +71,8 @@ pub async fn change(
             }
             // The entry was removed after it was listed.
             Ok(Err(refusal)) if refusal.code() == Code::NotFound => {}
-            Ok(Err(refusal)) | Err(refusal) => match refusal.code() {
-                Code::Denied if !refusal.is_of_sign_in() => report(refusal.into()),
-                _ => return Err(refusal.into()),
-            },
+            Ok(Err(refusal)) | Err(refusal) if refusal.denies_object() => report(refusal.into()),
+            Ok(Err(refusal)) | Err(refusal) => return Err(refusal.into()),
         }
     }
     Ok(changed)

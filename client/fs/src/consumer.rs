@@ -337,6 +337,14 @@ impl Consumer {
                 let advice = "Start again to read from its new position";
                 return Err(in_other_hands(&self.id).advice(advice));
             }
+            1.. if pin.position.is_empty() => {
+                let why = "you may no longer see its position, or another program has removed that";
+                let refusal =
+                    Refusal::new(Code::Denied, format!("cannot continue {}", self.id), why);
+                return Err(
+                    refusal.advice("Run it as its owner, or as a user with the role operate")
+                );
+            }
             holder @ 1.. if holder != stored.holder => return Err(in_other_hands(&self.id)),
             _ => {}
         }

@@ -5,6 +5,7 @@ mod continuity;
 mod grants;
 mod kinds;
 mod link;
+mod link_cell;
 mod newest;
 mod pauses;
 mod pending_retries;
@@ -25,7 +26,7 @@ use dfs_rpc::trace::{Span, TraceContext, Who, current, is_decided, waits_for};
 use dfs_wire::v1::request::Op;
 use dfs_wire::{Refusal, v1};
 use parking_lot::Mutex;
-use tokio::sync::{OnceCell, watch};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 pub(crate) use grants::with_opened;
@@ -43,6 +44,7 @@ use crate::config::FsConfig;
 use continuity::Continuity;
 use grants::{Grants, Holding};
 use link::Link;
+use link_cell::LinkCell;
 use newest::Newest;
 use pending_retries::PendingRetries;
 use readers::Readers;
@@ -68,7 +70,7 @@ pub(crate) struct Dialog {
 
 /// A stream that is open, or that a request is opening.
 struct KnownLink {
-    cell: Arc<OnceCell<Arc<Link>>>,
+    cell: Arc<LinkCell>,
     since: Instant,
 }
 
@@ -162,7 +164,7 @@ impl Dialog {
 
     async fn ask_on(
         &self,
-        cell: &OnceCell<Arc<Link>>,
+        cell: &LinkCell,
         address: &str,
         op: Op,
         slot: Option<v1::SlotUse>,
@@ -172,7 +174,7 @@ impl Dialog {
         let link = match cell.get() {
             Some(link) => link,
             None => {
-                let opened = Box::pin(cell.get_or_try_init(|| self.open_link(address)));
+                let opened = Box::pin(cell.get_or_open(|| self.open_link(address)));
                 opened.await.map_err(Failed::NotSent)?
             }
         };
@@ -211,17 +213,18 @@ impl Dialog {
         })
     }
 
-    fn link_cell(&self, address: &str) -> Arc<OnceCell<Arc<Link>>> {
+    fn link_cell(&self, address: &str) -> Arc<LinkCell> {
         let mut links = self.links.lock();
         let is_usable = |known: &&KnownLink| match known.cell.get() {
             Some(link) => !link.is_ended(),
+            None if known.cell.is_denied() => false,
             // A mutation does not poll its silent attempt while it waits for the keeper, so the keeper must not wait for that.
             None => self.env.now() - known.since < self.config.attempt_timeout,
         };
         if let Some(known) = links.get(address).filter(is_usable) {
             return known.cell.clone();
         }
-        let cell = Arc::<OnceCell<Arc<Link>>>::default();
+        let cell = Arc::<LinkCell>::default();
         let known = KnownLink {
             cell: cell.clone(),
             since: self.env.now(),

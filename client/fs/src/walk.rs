@@ -203,7 +203,7 @@ impl Walk {
                 |_| Refusal::new(Code::Unavailable, "the walk", "this client is stopping");
             let (listed, page) = listed.map_err(stopped)?;
             match page {
-                Err(refusal) if refusal.code() == Code::Denied && !refusal.is_of_sign_in() => {
+                Err(refusal) if refusal.denies_object() => {
                     self.denied.get_or_insert(refusal);
                 }
                 page => self.take(listed, page?)?,

@@ -2,10 +2,12 @@
 use super::copy_into::{CopyFlags, Transfer, copy_into};
 use super::location::{Location, Parts};
 use super::move_from_local;
-use super::names::{Target, one, several, target, tell};
+use super::names::{Target, one, several, target};
 use super::unpacked::unpacked;
 use super::words::{Words, not_enough};
-use super::{Complaint, Path, ShellResult, action, complain, complaint, generic, resolve, uri};
+use super::{
+    Complaint, Path, ShellResult, action, complain, complaint, generic, go_on, resolve, uri,
+};
 use dfs_cli::call::Call;
 use dfs_cli::failure::Failure;
 use dfs_cli::quote;
@@ -148,7 +150,7 @@ pub(super) async fn put(call: &Call, name: &str, mut words: Words) -> ShellResul
     let target = target(call, &last, sources.len() > 1).await?;
     for source in &sources {
         let put = put_one(call, name, source, &target, how).await;
-        tell(call, name, put);
+        go_on(call, name, put)?;
     }
     Ok(())
 }

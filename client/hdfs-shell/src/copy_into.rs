@@ -2,7 +2,7 @@
 //! is reported, and overwritten only with `-f`.
 use super::contents::{dashed, options, refused, whole};
 use super::words::Words;
-use super::{Complaint, Path, ShellResult, action, complain, generic};
+use super::{Complaint, Path, ShellResult, action, complain, generic, go_on};
 use dfs_cli::call::Call;
 use dfs_cli::quote;
 use dfs_cli::walk::Listing;
@@ -112,9 +112,7 @@ pub(super) async fn copy_into(
     let files = stream::iter(files).map(one).buffered(FILES_AT_ONCE);
     let mut all = std::pin::pin!(files.chain(stream::iter(directories).then(one)));
     while let Some(done) = all.next().await {
-        if let Err(complaint) = done {
-            complain(call, name, &complaint);
-        }
+        go_on(call, name, done)?;
     }
     Ok(())
 }

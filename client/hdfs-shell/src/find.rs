@@ -1,7 +1,7 @@
 //! `-find`: prints the entries at and below a path whose names match.
 use super::location::Location;
 use super::words::Words;
-use super::{Complaint, ShellResult, complain, resolve};
+use super::{Complaint, ShellResult, go_on, resolve};
 use dfs_cli::call::Call;
 use dfs_file_commands::predicate::Like;
 use std::ffi::OsString;
@@ -78,8 +78,8 @@ async fn below(call: &Call, terms: &[Term], location: Location, is_directory: bo
     for entry in location.list().await? {
         let found = location.join(&entry)?;
         match Box::pin(below(call, terms, found, entry.is_directory())).await {
-            Err(complaint) if !complaint.line.is_empty() => complain(call, "find", &complaint),
-            done => done?,
+            Err(unread) if unread.line.is_empty() => return Err(unread),
+            done => go_on(call, "find", done)?,
         }
     }
     Ok(())

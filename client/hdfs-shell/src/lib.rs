@@ -96,6 +96,8 @@ struct Complaint {
     usage: bool,
     /// There is no such file.
     absent: bool,
+    /// The credentials have ended. See [`Failure::ends_command`].
+    ends_command: bool,
     /// As in [`Failure`].
     unusable: Option<Box<Unusable>>,
 }
@@ -106,6 +108,7 @@ impl Complaint {
             line,
             usage: false,
             absent: false,
+            ends_command: false,
             unusable: None,
         }
     }
@@ -141,18 +144,23 @@ type ShellResult<T = ()> = Result<T, Complaint>;
 
 impl From<Failure> for Complaint {
     fn from(failure: Failure) -> Complaint {
-        match failure.silent {
-            true => Complaint::of(String::new()),
-            false => Complaint {
-                unusable: failure.unusable,
-                ..Complaint::of(format!("{}: {}", failure.what, failure.why))
-            },
+        let line = match failure.silent {
+            true => String::new(),
+            false => format!("{}: {}", failure.what, failure.why),
+        };
+        Complaint {
+            ends_command: failure.ends_command() && !failure.silent,
+            unusable: failure.unusable,
+            ..Complaint::of(line)
         }
     }
 }
 
 /// Describes a refusal about a path in the words of HDFS.
 fn complaint(path: &str, refusal: &Refusal) -> Complaint {
+    if refusal.is_of_sign_in() {
+        return Failure::from(refusal.clone()).into();
+    }
     let said = refusal.get();
     let why = match refusal.code() {
         Code::NotFound => "No such file or directory",
@@ -271,6 +279,15 @@ fn check_no_global_flag(words: &[OsString]) -> Outcome {
         "options of dfsctl have no effect here",
         advice,
     ))
+}
+
+/// Reports the failure of one entry. Returns it instead if the command should not continue with the others.
+fn go_on(call: &Call, name: &str, done: ShellResult) -> ShellResult {
+    match done {
+        Err(complaint) if !complaint.ends_command => complain(call, name, &complaint),
+        done => done?,
+    }
+    Ok(())
 }
 
 fn complain(call: &Call, name: &str, complaint: &Complaint) {

@@ -2,7 +2,7 @@
 use super::copies::{Copies, Stored};
 use super::location::Location;
 use super::words::Words;
-use super::{Complaint, ShellResult, complain, print, resolve, uri};
+use super::{Complaint, ShellResult, go_on, print, resolve, uri};
 use dfs_cli::call::Call;
 use dfs_cli::figures;
 use dfs_cli::owner::Names;
@@ -136,9 +136,8 @@ async fn directory(
         lines(call, std::slice::from_ref(row), shape, &names)?;
         if row.entry.is_directory() {
             let below = location.join(&row.entry)?;
-            if let Err(complaint) = Box::pin(directory(call, name, &below, shape)).await {
-                complain(call, name, &complaint);
-            }
+            let done = Box::pin(directory(call, name, &below, shape)).await;
+            go_on(call, name, done)?;
         }
     }
     Ok(())

@@ -4,7 +4,7 @@ use super::contents::{get_all, put_one};
 use super::copy_into::{CopyFlags, Transfer, copy_into};
 use super::location::Location;
 use super::words::Words;
-use super::{Complaint, Path, ShellResult, action, complain, print, resolve, uri};
+use super::{Complaint, Path, ShellResult, action, complain, go_on, print, resolve, uri};
 use dfs_cli::ask;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::figures::parse_bytes;
@@ -49,13 +49,6 @@ async fn make(call: &Call, path: &Path, parents: bool) -> ShellResult {
     }
 }
 
-/// Reports a failure. The command continues with its other arguments.
-pub(super) fn tell(call: &Call, name: &str, done: ShellResult) {
-    if let Err(complaint) = done {
-        complain(call, name, &complaint);
-    }
-}
-
 pub(super) async fn rm(call: &Call, name: &str, mut words: Words) -> ShellResult {
     let options = words.options(&["r", "R", "f", "skipTrash", "safely"])?;
     let has = |option: &str| options.iter().any(|o| o == option);
@@ -71,7 +64,7 @@ pub(super) async fn rm(call: &Call, name: &str, mut words: Words) -> ShellResult
         let paths = match paths {
             Ok(paths) => paths,
             Err(complaint) => {
-                tell(call, name, Err(complaint));
+                go_on(call, name, Err(complaint))?;
                 continue;
             }
         };
@@ -80,7 +73,7 @@ pub(super) async fn rm(call: &Call, name: &str, mut words: Words) -> ShellResult
                 Ok(None) if has("f") => {}
                 _ => {
                     let removed = remove(call, &path, removal).await;
-                    tell(call, name, removed);
+                    go_on(call, name, removed)?;
                 }
             }
         }

@@ -1,6 +1,6 @@
 //! Finds the paths that the words of a command mean, and runs an action for each.
 use super::location::Location;
-use super::{Complaint, Path, ShellResult, authority, complain, local_path, uri};
+use super::{Complaint, Path, ShellResult, authority, go_on, local_path, uri};
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
 use dfs_cli::quote;
@@ -103,14 +103,12 @@ pub(super) async fn each_location<F: Future<Output = ShellResult>>(
         let locations = match locations(call, word).await {
             Ok(locations) => locations,
             Err(complaint) => {
-                complain(call, name, &complaint);
+                go_on(call, name, Err(complaint))?;
                 continue;
             }
         };
         for location in locations {
-            if let Err(complaint) = one(location).await {
-                complain(call, name, &complaint);
-            }
+            go_on(call, name, one(location).await)?;
         }
     }
     Ok(())
@@ -140,9 +138,7 @@ pub(super) async fn below<F: Future<Output = ShellResult>>(
             shown: uri::shown_below(&path.shown, relative.trim_matches('/')),
             place: top.found_at(found.address, &whole),
         };
-        if let Err(complaint) = one(below, found.entry).await {
-            complain(call, name, &complaint);
-        }
+        go_on(call, name, one(below, found.entry).await)?;
     }
     Ok(())
 }

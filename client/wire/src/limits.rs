@@ -75,6 +75,8 @@ pub const ACL_ENTRIES_MAX: usize = 32;
 pub const SESSION_SLOTS: u32 = 64;
 /// How long a session lives without a keep-alive, in µs.
 pub const SESSION_LEASE_US: u64 = 30_000_000;
+/// FOLD-T3: a replica that lacks more records than this does not campaign.
+pub const CANDIDATE_BEHIND_MAX: u64 = 1_000;
 /// Frames that an appender keeps for units that lag (LOG-A3).
 pub const APPENDER_KEEPS_BYTES: usize = 64 << 20;
 /// A gRPC message: the largest batch of frames, and room for its envelope.

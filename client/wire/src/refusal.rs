@@ -123,6 +123,11 @@ impl Refusal {
         self.state_cause() == v1::StateCause::SignIn
     }
 
+    /// Returns whether access to one object was denied. Requests for others may succeed.
+    pub fn denies_object(&self) -> bool {
+        self.code() == Code::Denied && !self.is_of_sign_in()
+    }
+
     /// Sets the kind of the object that this refusal names.
     pub fn about(mut self, subject: Subject) -> Refusal {
         self.0.subject = subject;

@@ -273,7 +273,16 @@ fn the_issuer_of_the_only_administrator_stays_until_there_is_a_key() {
     )
     .unwrap();
     let expires_us = 0;
-    sign_in(&mut alone, "root", Proof::Issuer { issuer, expires_us });
+    let url = issuer.url.clone();
+    sign_in(
+        &mut alone,
+        "root",
+        Proof::Issuer {
+            url,
+            issuer,
+            expires_us,
+        },
+    );
     for change in [remove.clone(), Change::AddIssuer(mistyped)] {
         assert_eq!(act(&mut alone, change), Err(Code::State));
     }

@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use dfs_log::Appender;
 use dfs_wire::Refusal;
+use dfs_wire::limits::CANDIDATE_BEHIND_MAX;
 
 use super::hub::{Command, RoleHub};
 use crate::control::terms::{Claim, Turn};
 use crate::plan::PlanId;
 
-/// FOLD-T3: how many LSNs a candidate may be behind the end.
-const BEHIND_MAX: u64 = 1000;
 /// FOLD-T3: the time between the campaigns of two candidates with successive ranks.
 const RANK_WAIT: Duration = Duration::from_millis(100);
 /// The time that a restarted owner has to fold the log and campaign again.
@@ -53,11 +52,11 @@ async fn lane_for(hub: &RoleHub, claim: Claim, rank: u32) -> Result<Appender, Re
         } => (0, Duration::ZERO),
         Claim::Campaign {
             turn: Turn::Rank, ..
-        } => (BEHIND_MAX, RANK_WAIT * rank),
+        } => (CANDIDATE_BEHIND_MAX, RANK_WAIT * rank),
         Claim::Campaign {
             turn: Turn::AfterItself,
             ..
-        } => (BEHIND_MAX, ITSELF_WAIT + RANK_WAIT * rank),
+        } => (CANDIDATE_BEHIND_MAX, ITSELF_WAIT + RANK_WAIT * rank),
     };
     let end = hub.end().await?;
     hub.published

@@ -7,7 +7,7 @@ use dfs_cli::json;
 use dfs_cli::output::{Column, Item};
 use dfs_cli::quote;
 use dfs_cli::{Call, ResolvedAddress};
-use dfs_fs::{Address, Code, Entry, SpaceBelow, Usage, When};
+use dfs_fs::{Address, Entry, SpaceBelow, Usage, When};
 use futures::StreamExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -134,7 +134,7 @@ async fn sums(
         while let Some(reached) = walk.next().await {
             let reached = match reached {
                 // The walk reports a private directory after all other entries, so the sums include those.
-                Err(refusal) if refusal.code() == Code::Denied => {
+                Err(refusal) if refusal.denies_object() => {
                     call.failed(&Failure::from(refusal));
                     break;
                 }

@@ -237,7 +237,7 @@ impl Lister<'_> {
             match self.directory(&directory, listing).await {
                 Ok(below) => directories.extend(below.into_iter().rev()),
                 // This directory is private or too large to be sorted, but the others may not be.
-                Err(failure) if matches!(failure.exit, Exit::Denied | Exit::Usage) => {
+                Err(failure) if failure.denies_object() || failure.exit == Exit::Usage => {
                     self.call.argument_failed(failure).await?;
                 }
                 Err(failure) => return Err(failure),

@@ -71,7 +71,7 @@ impl Stored {
             return Ok(Stored::default());
         }
         let stretches = match place.fs.locate(&place.at, When::Lsn(seen.lsn)).await {
-            Err(refusal) if refusal.code() == dfs_fs::Code::Denied => return Ok(Stored::default()),
+            Err(refusal) if refusal.denies_object() => return Ok(Stored::default()),
             stretches => stretches?,
         };
         let groups = stretches

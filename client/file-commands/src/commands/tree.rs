@@ -1,7 +1,6 @@
 //! `dfsctl tree`: shows directories as a tree.
 use crate::entry::{self, Detail};
 use crate::links;
-use dfs_cli::exit::Exit;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::figures;
 use dfs_cli::output::{Column, Item, List};
@@ -98,7 +97,7 @@ impl Drawing<'_> {
                 return Ok(());
             }
             let mut entries = match Listing::new(&place).all().await {
-                Err(failure) if failure.exit == Exit::Denied => {
+                Err(failure) if failure.denies_object() => {
                     self.denied.push(failure);
                     return Ok(());
                 }

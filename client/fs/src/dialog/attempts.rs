@@ -9,17 +9,16 @@ use std::time::Duration;
 use dfs_wire::v1;
 use dfs_wire::v1::request::Op;
 use futures::future::BoxFuture;
-use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
-use super::link::Link;
+use super::link_cell::LinkCell;
 use super::{Dialog, Failed};
 
 type Answered = Result<v1::Answer, Failed>;
 
 struct Attempt<'a> {
     address: String,
-    link: Arc<OnceCell<Arc<Link>>>,
+    link: Arc<LinkCell>,
     sent: Instant,
     answer: BoxFuture<'a, Answered>,
 }
@@ -62,6 +61,6 @@ impl<'a> Attempts<'a> {
     /// Drops old attempts. Also drops those whose stream is not open: it may never open, and other requests wait for it.
     pub(super) fn prune(&mut self, dialog: &Dialog, age_max: Duration) {
         self.0
-            .retain(|it| it.link.initialized() && dialog.env.now() - it.sent < age_max);
+            .retain(|it| it.link.get().is_some() && dialog.env.now() - it.sent < age_max);
     }
 }

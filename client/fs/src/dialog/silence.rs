@@ -103,7 +103,7 @@ impl Dialog {
         self.places.failed(address);
         // The attempt may be opening the stream, and is no longer polled. Later ones would wait for it.
         let is_usable =
-            |at: &String, link: &mut KnownLink| at != address || link.cell.initialized();
+            |at: &String, link: &mut KnownLink| at != address || link.cell.get().is_some();
         self.links.lock().retain(is_usable);
     }
 

@@ -323,8 +323,8 @@ fn or_skipped(progress: Result<Progress, Refusal>, paths: &Paths) -> Result<Prog
     };
     let is_of_entry = matches!(
         refusal.code(),
-        Code::Denied | Code::NotFound | Code::Exists | Code::WrongKind | Code::Conflict
-    ) && !refusal.is_of_sign_in();
+        Code::NotFound | Code::Exists | Code::WrongKind | Code::Conflict
+    ) || refusal.denies_object();
     if !is_of_entry && refusal.state_cause() != v1::StateCause::HistoryOff {
         return Err(refusal);
     }

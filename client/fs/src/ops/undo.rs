@@ -170,9 +170,7 @@ impl Fs {
                         Ok(Run::skipped(1, UndoOutcome::NoDirectory))
                     }
                     Code::Trimmed => Ok(Run::skipped(1, UndoOutcome::Collected)),
-                    Code::Denied if !refusal.is_of_sign_in() => {
-                        Ok(Run::skipped(1, UndoOutcome::Denied))
-                    }
+                    _ if refusal.denies_object() => Ok(Run::skipped(1, UndoOutcome::Denied)),
                     _ => Err(refusal),
                 };
             }
@@ -222,7 +220,7 @@ impl Fs {
             .find(&Address::below(at.tree(), past.parent, "")?, When::Head)
             .await
         {
-            Err(refusal) if refusal.code() == Code::Denied => Ok(true),
+            Err(refusal) if refusal.denies_object() => Ok(true),
             found => Ok(found?.is_some()),
         }
     }

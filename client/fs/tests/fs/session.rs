@@ -269,6 +269,20 @@ async fn an_attempt_that_hangs_while_it_connects_does_not_block_the_next_one() {
     assert!(!cluster.state.lock().next_connection_hangs);
 }
 
+#[tokio::test(start_paused = true)]
+async fn requests_that_wait_for_one_stream_share_the_refusal_of_their_credentials() {
+    let cluster = Cluster::new();
+    cluster.state.lock().refuses_sign_in = true;
+    let (fs, root, began) = (cluster.fs().await, Address::root(0), cluster.env.now());
+    let reads = join_all((0..20).map(|_| fs.stat(&root, When::Head)));
+    for read in reads.await {
+        assert!(read.is_err_and(|it| it.is_of_sign_in()));
+    }
+    assert!(cluster.env.now() - began < Duration::from_secs(2));
+    cluster.state.lock().refuses_sign_in = false;
+    fs.stat(&root, When::Head).await.unwrap();
+}
+
 /// The session of this client exists, but the one under which the extents were stored has ended. Only the caller that
 /// has the bytes can store them again.
 #[tokio::test(start_paused = true)]

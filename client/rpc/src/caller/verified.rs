@@ -24,6 +24,7 @@ pub enum Proof {
     },
     /// A token of an issuer of OpenID Connect.
     Issuer {
+        url: String,
         /// The settings by which the token was accepted.
         issuer: v1::Issuer,
         expires_us: u64,
@@ -55,9 +56,7 @@ impl Verified {
     /// DENIED if the proof has expired or was revoked.
     pub(super) fn renewed(&self) -> Result<Option<Verified>, Refusal> {
         let denied = |why| match &self.proof {
-            Proof::Issuer { issuer, .. } => {
-                refused(why).advice(format!("Get a new token from {}", issuer.url))
-            }
+            Proof::Issuer { url, .. } => refused(why).advice(format!("Get a new token from {url}")),
             _ => refused(why).advice("Ask an administrator of the cluster for new ones"),
         };
         let has_ended = |expires_us| expires_us != 0 && expires_us <= self.gate.now_us();

@@ -110,6 +110,7 @@ impl Issuers {
             return Err(refused("the token is not valid yet").advice(advice).into());
         }
         let proof = Proof::Issuer {
+            url: issuer.url.clone(),
             issuer: issuer.clone(),
             expires_us: time_us("exp").saturating_add(LEEWAY_US),
         };

@@ -32,7 +32,7 @@ fn identified(verified: &Verified) -> v1::Identified {
             Proof::Certificate { .. } => "certificate".to_owned(),
             Proof::AccessKey { id } => format!("access key {id}"),
             Proof::Token { id, .. } => format!("token {id}"),
-            Proof::Issuer { issuer, .. } => format!("token of {}", issuer.url),
+            Proof::Issuer { url, .. } => format!("token of {url}"),
         },
     }
 }

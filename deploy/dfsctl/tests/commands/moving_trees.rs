@@ -12,6 +12,18 @@ fn interrupted(before: &str, line: &str, steps: &str) -> (System, Ended) {
         .chain(many));
     system.steps("touch /from/z/f; mkdir -p /theirs/z; touch /theirs/z/own; chmod 700 /theirs");
     system.steps(before);
+    let has_begun = || !system.run(["ls", "/to"]).stdout.is_empty();
+    let ended = with_pause(&system, line, has_begun, || drop(system.steps(steps)));
+    (system, ended)
+}
+
+/// Runs a command, and stops it for `change` as soon as `has_begun` is true.
+fn with_pause(
+    system: &System,
+    line: &str,
+    has_begun: impl Fn() -> bool,
+    change: impl FnOnce(),
+) -> Ended {
     let mut command = system.command(line.split(' '));
     let running = command.stderr(Stdio::piped()).spawn().expect("it runs");
     // The command stays stopped during the pauses of the loop, in which it could end.
@@ -20,14 +32,11 @@ fn interrupted(before: &str, line: &str, steps: &str) -> (System, Ended) {
         paused = None;
         dfs_env::hold_thread(std::time::Duration::from_millis(30));
         paused = Some(Paused::new(running.id()));
-        (!system.run(["ls", "/to"]).stdout.is_empty()).then_some(())
+        has_begun().then_some(())
     });
-    system.steps(steps);
+    change();
     drop(paused);
-    (
-        system,
-        Ended::of(running.wait_with_output().expect("it ends")),
-    )
+    Ended::of(running.wait_with_output().expect("it ends"))
 }
 
 #[test]
@@ -70,6 +79,36 @@ fn a_put_notices_that_its_target_was_replaced() {
     let (system, ended) = interrupted(before, line, "mv /to /moved; mv /theirs /to");
     assert_eq!(ended.code, 9, "{}", ended.stderr);
     assert!(system.steps("ls -ld /to").contains("drwx------"));
+}
+
+#[test]
+fn a_get_and_a_getmerge_keep_to_their_directories() {
+    let system = System::up();
+    for number in 0..300 {
+        system.write(&format!("old/{number}"), "old\n");
+    }
+    system.write("new/299", "new\n");
+    system.steps("put old /from; put new /new; chmod 700 /from");
+    let [to, moved, theirs, merged] = ["to", "moved", "new", "merged"].map(|it| system.path(it));
+    let mode = std::fs::metadata(&theirs).unwrap().permissions();
+    let replace = || {
+        std::fs::rename(&to, moved).unwrap();
+        std::fs::rename(theirs, &to).unwrap();
+    };
+    let has_begun = || to.read_dir().is_ok_and(|mut it| it.next().is_some());
+    let ended = with_pause(&system, "get -q -j 1 /from to", has_begun, replace);
+    assert_eq!(ended.code, 9, "{}", ended.stderr);
+    assert_eq!(std::fs::metadata(&to).unwrap().permissions(), mode);
+
+    let replace = || drop(system.steps("mv /from /moved; mv /new /from"));
+    let has_begun = || merged.metadata().is_ok_and(|it| it.len() > 0);
+    let line = "hdfs dfs -getmerge /from merged";
+    let ended = with_pause(&system, line, has_begun, replace);
+    assert_eq!(ended.code, 0, "{}", ended.stderr);
+    assert_eq!(
+        std::fs::read_to_string(merged).unwrap(),
+        "old\n".repeat(300)
+    );
 }
 
 /// The command stays within its tree.

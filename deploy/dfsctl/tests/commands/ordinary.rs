@@ -1,6 +1,7 @@
 //! Tests commands on trees for a user who is no administrator.
 use crate::system::{Ended, Paused, System, assert_equal_trees, lsn, until};
-use std::process::Command;
+use std::io::Read;
+use std::process::{Command, Stdio};
 
 /// A system with security, in which alice owns `/home`.
 struct Alice {
@@ -145,6 +146,30 @@ fn a_token_is_revoked_only_by_its_exact_id() {
         alice.system.refused(2, ["token", "revoke", wrong]);
     }
     alice.system.ok(["token", "revoke", id]);
+}
+
+#[test]
+fn a_command_tries_no_further_arguments_with_revoked_credentials() {
+    let alice = Alice::new();
+    alice.system.write("large", vec![7; 1 << 20]);
+    alice.ok("put large /home/f");
+    let identity = alice.ok("whoami");
+    let id = identity.split_whitespace().last().expect("the id");
+    // Each waits for the reader of its output, within the first file.
+    let running = ["cat", "hdfs dfs -cat"].map(|cat| {
+        let mut command = alice.command(&format!("{cat}{}", " /home/f".repeat(5)));
+        let piped = command.stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut running = piped.spawn().expect("it runs");
+        let output = running.stdout.as_mut().expect("a pipe");
+        output.read_exact(&mut [0]).expect("a first byte");
+        running
+    });
+    alice.system.ok(["token", "revoke", id]);
+    for (running, code) in running.into_iter().zip([5, 1]) {
+        let ended = Ended::of(running.wait_with_output().expect("it ends"));
+        let errors = ended.stderr.matches("revoked").count();
+        assert_eq!((ended.code, errors), (code, 1), "{}", ended.stderr);
+    }
 }
 
 /// FOLD-R7: alice gets a file from a directory that she may not search.

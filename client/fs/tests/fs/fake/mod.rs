@@ -74,6 +74,8 @@ pub(crate) struct State {
     pub(crate) mutation_takes_us: u64,
     /// The next connection to a materializer never opens.
     pub(crate) next_connection_hangs: bool,
+    /// The credentials are refused, after a second.
+    pub(crate) refuses_sign_in: bool,
     /// For whom each request was made.
     pub(crate) traces: Vec<Option<v1::TraceContext>>,
     /// Done before the first listing or look at an entry from now on.
@@ -152,6 +154,11 @@ impl Connector for Cluster {
         let hangs = std::mem::take(&mut self.state.lock().next_connection_hangs);
         if hangs {
             std::future::pending::<()>().await;
+        }
+        if self.state.lock().refuses_sign_in {
+            self.env.sleep(std::time::Duration::from_secs(1)).await;
+            let refusal = Refusal::new(Code::Denied, "the credentials", "they have expired");
+            return Err(refusal.because(v1::StateCause::SignIn));
         }
         let index = usize::from(at == address(1));
         let (env, state) = (self.env.clone(), self.state.clone());

@@ -172,7 +172,7 @@ impl Visit {
         let is_empty = match fs.list(&hidden, self.when(), b"", 2).await {
             Ok(page) => page.entries.iter().all(|it| it.name == UPLOADS),
             // Only the owner of the bucket may list it, and it ends with the last upload.
-            Err(refusal) if matches!(refusal.code(), Code::Denied | Code::NotFound) => true,
+            Err(refusal) if refusal.denies_object() || refusal.code() == Code::NotFound => true,
             Err(refusal) => return Err(refused(refusal)),
         };
         is_empty.then_some(()).ok_or_else(not_empty)

@@ -6,7 +6,7 @@ use crate::details::{self, etag, id_of, said, timestamp};
 use crate::errors::{Answer, error, invalid, lacking, no_such_bucket, no_such_key};
 use crate::incoming::{Incoming, Purpose};
 use crate::presign::escaped;
-use crate::visit::{Found, Visit, details_of};
+use crate::visit::{Visit, details_of};
 use dfs_env::hex;
 use dfs_fs::{ObjectAddress, Seen};
 use dfs_wire::limits::FILE_BYTES_MAX;
@@ -164,10 +164,6 @@ fn joined_details(upload: &Upload, named: &[Named]) -> S3Result<v1::ObjectDetail
     }
     details.upload = upload.number;
     Ok(details)
-}
-
-fn is_made_by(found: &Found, upload_id: &str, etag: &str) -> bool {
-    Some(found.details.upload) == id_of(upload_id) && found.info.etag == etag
 }
 
 impl Visit {
@@ -425,11 +421,13 @@ impl Visit {
     }
 
     /// A client that has lost the answer asks again, and then finds the object that the upload has made.
+    /// `unmet`: the refusal of a condition, which that object may have caused.
     async fn joined_before(
         &self,
         at: &ObjectAddress,
         input: &dto::CompleteMultipartUploadInput,
         etag: &str,
+        unmet: Option<S3Error>,
     ) -> S3Result<(v1::ObjectDetails, Option<String>)> {
         let id = &input.upload_id;
         let found = match self.find(at, None, None).await {
@@ -439,9 +437,13 @@ impl Visit {
             found => found,
         };
         if let Ok(found) = &found
-            && is_made_by(found, id, etag)
+            && Some(found.details.upload) == id_of(id)
+            && found.info.etag == etag
         {
             return Ok((found.details.clone(), found.version_id()));
+        }
+        if let Some(unmet) = unmet {
+            return Err(unmet);
         }
         self.find_upload(at, id, 0, 0).await?;
         Err(match found {
@@ -461,24 +463,10 @@ impl Visit {
         let at = self.address(&input.bucket, &input.key)?;
         let named = named_parts(input.multipart_upload.take())?;
         let text = joined_etag(&named);
-        let joined = match Box::pin(self.join(&at, &mut input, named)).await {
-            // The object that does not meet the condition may be the result of an earlier attempt.
-            Err(unmet) if *unmet.code() == S3ErrorCode::PreconditionFailed => {
-                match Box::pin(self.find(&at, None, None)).await {
-                    Ok(found) if is_made_by(&found, &input.upload_id, &text) => {
-                        Some((found.details.clone(), found.version_id()))
-                    }
-                    Err(it) if it.status_code().is_some_and(|it| it.is_server_error()) => {
-                        return Err(it);
-                    }
-                    _ => return Err(unmet),
-                }
-            }
-            joined => joined?,
-        };
-        let (details, version_id) = match joined {
-            Some(joined) => joined,
-            None => Box::pin(self.joined_before(&at, &input, &text)).await?,
+        let (details, version_id) = match Box::pin(self.join(&at, &mut input, named)).await {
+            Ok(Some(joined)) => joined,
+            Err(it) if *it.code() != S3ErrorCode::PreconditionFailed => return Err(it),
+            other => Box::pin(self.joined_before(&at, &input, &text, other.err())).await?,
         };
         let checksum = details.checksum.as_ref();
         let output = dto::CompleteMultipartUploadOutput {

@@ -29,7 +29,7 @@ fn of_schedule(report: &v1::ArchiveReport) -> Option<Problem> {
             quote::one_line(&report.trouble)
         );
         let act = format!(
-            "fix the cause, and the primary continues by itself; to end the schedule: dfsctl backup schedule --off --name {}",
+            "fix the cause, and the primary continues by itself, but new keys in its environment need a restart; to end the schedule: dfsctl backup schedule --off --name {}",
             report.name
         );
         return Some(Problem::of(what).act(act));

@@ -4,11 +4,9 @@ use super::starting::is_opening;
 use super::{Problem, digests, disks, log, refused_certificate, room, sequencers};
 use crate::status::gather::is_replaced;
 use crate::status::{Seen, materializer_drains, spares};
+use dfs_wire::limits::CANDIDATE_BEHIND_MAX;
 use dfs_wire::roles::ShardRole;
 use dfs_wire::{Code, Refusal, v1};
-
-/// A replica that lacks more records does not campaign (FOLD-T3), and reads of its slices wait for it.
-const BEHIND_RECORDS_MAX: u64 = 1_000;
 
 /// `is_written`: no problem stops writes to the log.
 pub(super) fn problems(seen: &Seen, is_written: bool) -> Vec<Problem> {
@@ -186,11 +184,12 @@ pub(super) fn unwell(
     Some(Problem::of(what).act(act))
 }
 
+/// Such a replica or spare does not campaign, and reads of its slices wait for it.
 fn is_far_behind(seen: &Seen, member: &v1::Member, reply: &v1::MaterializerStatusAnswer) -> bool {
     reply.shard_role() == Some(ShardRole::CatchingUp)
         && !member.draining
         && !seen.members().is_mirror
-        && seen.lag(member, Some(reply)) > BEHIND_RECORDS_MAX
+        && seen.lag(member, Some(reply)) > CANDIDATE_BEHIND_MAX
 }
 
 /// Advises what to do about a materializer that does not answer.
