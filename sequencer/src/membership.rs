@@ -9,6 +9,9 @@ pub(crate) mod clocks;
 pub(crate) mod copies;
 #[cfg(test)]
 mod copies_tests;
+pub(crate) mod crowded;
+#[cfg(test)]
+mod crowded_tests;
 mod forgetting;
 pub(crate) mod holders;
 #[cfg(test)]

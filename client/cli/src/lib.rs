@@ -17,6 +17,7 @@
 //! - `waiting.rs`: says what a command is waiting for; `trace.rs`: hands its trace to the cluster
 //! - `owner.rs`: names of users and groups; [`acl`]: ACLs as text; `disks.rs`: space on the disks of log units; [`pins`]:
 //!   shows and deletes named pins; [`mounts`]: finds the mounts of this machine, and asks their keepers
+//! - [`racks`]: warns if a redundancy does not survive the loss of a rack
 //! - [`descriptors`]: keeps background processes from inheriting the descriptors of the caller
 //!
 //! # Invariants
@@ -55,6 +56,7 @@ pub mod owner;
 pub mod pins;
 pub mod place;
 pub mod quote;
+pub mod racks;
 mod resolve;
 mod run;
 pub mod trace;

@@ -17,8 +17,13 @@ pub(crate) struct Copies {
 }
 
 impl Copies {
-    /// Returns the commands to propose now.
-    pub(crate) fn look(&mut self, sight: &Sight<'_>, now_us: u64) -> Vec<Kind> {
+    /// Returns the commands to propose now. `crowded`: the stripes that may get a further copy (LOG-D9).
+    pub(crate) fn look(
+        &mut self,
+        sight: &Sight<'_>,
+        crowded: &BTreeSet<u64>,
+        now_us: u64,
+    ) -> Vec<Kind> {
         let closed = || {
             let stripes = sight.order.stripes.iter();
             stripes.filter(|(_, stripe)| stripe.closed && sight.order.has_records(stripe))
@@ -44,24 +49,35 @@ impl Copies {
             found.extend(told_whole(sight, *id, stripe).map(Kind::AddLocation));
             found.extend(lost_copies(sight, *id, stripe).map(Kind::RemoveLocation));
             if has_source(stripe)
-                && let Some(unit) = self.copier(sight, stripe, &busy, now_us)
+                && let Some(unit) = self.copier(sight, stripe, false, &busy, now_us)
             {
                 // Each unit copies one stripe at a time, because it also stores new records.
                 busy.insert(unit);
                 found.push(Kind::CopyStripe(StripeAndUnit { stripe: *id, unit }));
             }
             if found.len() >= FOUND_MAX {
-                break;
+                return found;
             }
         }
+        // Copies that are needed come first, so each look begins only one further copy.
+        let mut further = closed().filter(|(id, _)| crowded.contains(id));
+        let further = further.find_map(|(id, stripe)| {
+            let is_new = |it: &Kind| matches!(it, Kind::CopyStripe(it) if it.stripe == *id);
+            let unit = self.copier(sight, stripe, true, &busy, now_us)?;
+            let copy = Kind::CopyStripe(StripeAndUnit { stripe: *id, unit });
+            (!found.iter().any(is_new)).then_some(copy)
+        });
+        found.extend(further);
         found
     }
 
-    /// Returns the unit that should copy the stripe, if fewer units hold it or are copying it than its write set had.
+    /// Returns the unit that should copy the stripe, if fewer units hold it or are copying it than its write set had,
+    /// or if it is crowded and these would all fail together.
     fn copier(
         &self,
         sight: &Sight<'_>,
         stripe: &Stripe,
+        is_crowded: bool,
         busy: &BTreeSet<u64>,
         now_us: u64,
     ) -> Option<u64> {
@@ -77,15 +93,28 @@ impl Copies {
             sight.order.is_active(**unit) && is_awaited
         };
         let staying: Vec<u64> = part.iter().filter(stays).copied().collect();
-        if staying.len() >= stripe.units.len() {
+        let has_enough = staying.len() >= stripe.units.len();
+        if has_enough && !is_crowded {
             return None;
         }
-        let takes =
-            |unit: &u64| sight.is_usable(*unit) && !part.contains(unit) && !busy.contains(unit);
+        let takes = |unit: &u64| {
+            let is_free = sight.is_usable(*unit) && !part.contains(unit) && !busy.contains(unit);
+            is_free
+                && (!has_enough
+                    || sight.outlasts(*unit, &staying) && has_room(sight, *unit, stripe))
+        };
         let units = sight.order.units.keys().copied();
         let free: Vec<u64> = units.filter(takes).collect();
         sight.best_beside(&staying, &free)
     }
+}
+
+/// A unit that the stripe fills could not end its copy. Its size is at most that of the log on any of its holders.
+fn has_room(sight: &Sight<'_>, unit: u64, stripe: &Stripe) -> bool {
+    let holders = stripe.locations.iter().filter_map(|it| sight.space(*it));
+    let most = holders.map(|it| it.log_bytes).filter(|it| *it > 0).min();
+    let space = sight.space(unit).zip(most);
+    space.is_some_and(|(space, most)| most <= space.available_bytes / 2)
 }
 
 impl Sight<'_> {

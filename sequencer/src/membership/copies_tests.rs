@@ -6,6 +6,7 @@ use crate::order::command::{CloseStripe, Kind, OpenStripe, SetUnit, StripeAndUni
 use crate::order::{Lane, Outcome};
 use dfs_wire::v1;
 use dfs_wire::v1::UnitState;
+use std::collections::BTreeSet;
 
 fn set(unit: u64, state: UnitState) -> Kind {
     Kind::SetUnit(SetUnit {
@@ -41,7 +42,7 @@ fn closed(stripes: &[[u64; 3]]) -> Cluster {
     cluster
 }
 
-fn says_whole(cluster: &mut Cluster, unit: u64, stripes: &[u64]) {
+pub(super) fn says_whole(cluster: &mut Cluster, unit: u64, stripes: &[u64]) {
     let durable = v1::Durable {
         whole_stripes: stripes.to_vec(),
         ..v1::Durable::default()
@@ -53,7 +54,7 @@ fn says_whole(cluster: &mut Cluster, unit: u64, stripes: &[u64]) {
 }
 
 fn look(copies: &mut Copies, cluster: &mut Cluster, now_us: u64) -> Vec<Kind> {
-    let found = copies.look(&cluster.sight(), now_us);
+    let found = copies.look(&cluster.sight(), &BTreeSet::new(), now_us);
     for kind in found.clone() {
         let outcome = cluster.apply(kind.clone());
         assert_eq!(outcome, Outcome::Stands, "{kind:?}");

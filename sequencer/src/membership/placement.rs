@@ -119,21 +119,28 @@ impl Sight<'_> {
 
     /// Returns the open stripe with the fewest open lanes whose units are all accepted by `takes`. If every such
     /// stripe has lanes, and R accepted units are in no stripe, returns these units, so that lanes and bytes are
-    /// spread. Also returns new units if there is no such stripe.
+    /// spread. Also returns new units if there is no such stripe. Never returns a set that is more crowded than it needs
+    /// to be (LOG-D9).
     fn whole(&self, redundancy: Redundancy, takes: impl Fn(u64) -> bool) -> Option<Placed> {
-        let whole = |stripe: &Stripe| stripe.units.iter().all(|unit| takes(*unit));
+        let needed = redundancy.units as usize;
+        let least = self.least_crowding(needed, &takes)?;
+        let is_apart = |units: &[u64]| match units.len() == needed {
+            true => self.crowding(units) == least,
+            false => self.least_crowding(units.len(), &takes) == Some(self.crowding(units)),
+        };
+        let whole = |it: &Stripe| it.units.iter().all(|unit| takes(*unit)) && is_apart(&it.units);
         let open = self.least_used(redundancy, whole);
         if let Some((0, placed)) = open {
             return Some(placed);
         }
         let is_free = |unit: &u64| takes(*unit) && (open.is_none() || self.stripes_of(*unit) == 0);
-        let (all, needed) = (self.order.units.keys().copied(), redundancy.units as usize);
-        let free: Vec<u64> = all.filter(is_free).collect();
-        if free.len() < needed {
+        let free: Vec<u64> = self.order.units.keys().copied().filter(is_free).collect();
+        let units = self.spread(free, needed);
+        if units.len() < needed || open.is_some() && !is_apart(&units) {
             return open.map(|(_, placed)| placed);
         }
         Some(Placed {
-            units: self.spread(free, needed),
+            units,
             write_quorum: redundancy.write_quorum,
         })
     }
@@ -178,10 +185,8 @@ impl Sight<'_> {
     /// prefers units in the fewest open stripes, and then the one with the most space.
     pub(crate) fn best_beside(&self, chosen: &[u64], free: &[u64]) -> Option<u64> {
         let shares = |unit: u64| {
-            let same = |is: &dyn Fn(u64) -> bool| chosen.iter().filter(|c| is(**c)).count();
             (
-                same(&|other| self.rack(other) == self.rack(unit)),
-                same(&|other| self.node(other) == self.node(unit)),
+                self.shared(unit, chosen),
                 self.stripes_of(unit),
                 std::cmp::Reverse(self.room(unit)),
                 unit,
@@ -197,7 +202,7 @@ impl Sight<'_> {
         stripes.filter(has).count()
     }
 
-    fn node(&self, unit: u64) -> u64 {
+    pub(super) fn node(&self, unit: u64) -> u64 {
         self.order.units.get(&unit).map_or(0, |row| row.node_id)
     }
 

@@ -59,7 +59,7 @@ impl Cluster {
         self.holdings.hello(&self.order, &hello, unit_id, 0);
     }
 
-    fn place(&self) -> Result<Vec<u64>, TooFew> {
+    pub(super) fn place(&self) -> Result<Vec<u64>, TooFew> {
         self.place_without(&[])
     }
 
@@ -98,6 +98,7 @@ impl Cluster {
 fn beat(node_id: u64, available_bytes: u64, full: bool) -> v1::Beat {
     let space = v1::UnitSpace {
         unit_id: node_id,
+        log_bytes: 30,
         available_bytes,
         full,
         ..v1::UnitSpace::default()
@@ -122,8 +123,8 @@ fn units_of_distinct_racks_with_the_most_room_are_chosen() {
 #[test]
 fn an_open_stripe_whose_units_all_live_comes_first() {
     let mut cluster = Cluster::of(&["a", "a", "a", "b", "c"]);
-    cluster.open_stripe(&[1, 2, 3]);
-    assert_eq!(cluster.place(), Ok(vec![1, 2, 3]));
+    cluster.open_stripe(&[2, 4, 5]);
+    assert_eq!(cluster.place(), Ok(vec![2, 4, 5]));
     cluster.pulses.broke(2, 2);
     assert_eq!(cluster.place(), Ok(vec![1, 4, 5]));
 }

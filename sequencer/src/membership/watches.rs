@@ -1,11 +1,12 @@
 //! Finds the lanes to seal because their owner is gone (LOG-D5) or damage blocks them (LOG-D8), and the stripes to
-//! close because they lost their units (LOG-D6).
+//! close because they lost their units (LOG-D6) or are crowded (LOG-D9).
 use crate::membership::copies::Copies;
+use crate::membership::crowded::Crowded;
 use crate::membership::placement::{Placed, Sight};
 use crate::order::command::{CloseStripe, Kind, OpenStripe, Redundancy, SealLane};
 use crate::order::{Lane, Stripe};
 use dfs_wire::v1::UnitState;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// An owner that is gone for this time loses its lanes. If it returns, it gets successors.
 pub(crate) const GONE_US: u64 = 10_000_000;
@@ -32,6 +33,7 @@ pub(crate) struct Watches {
     /// Open stripes with fewer than W live units.
     stripes: BTreeMap<u64, u64>,
     copies: Copies,
+    crowded: Crowded,
 }
 
 impl Watches {
@@ -52,8 +54,9 @@ impl Watches {
         let mut verdicts = self.seal(sight, now_us);
         self.note_weak(sight, now_us);
         if now_us.saturating_sub(begun_us) >= SETTLE_US {
-            verdicts.extend(self.close(sight, redundancy, now_us));
-            verdicts.extend(self.copies.look(sight, now_us));
+            let crowded = self.crowded.look(sight, now_us);
+            verdicts.extend(self.close(sight, redundancy, &crowded, now_us));
+            verdicts.extend(self.copies.look(sight, &crowded, now_us));
         }
         verdicts
     }
@@ -107,20 +110,26 @@ impl Watches {
 
     /// Closes a lost stripe once there is another set of R live units. Without one, it is better to wait for the
     /// missing units.
-    fn close(&self, sight: &Sight<'_>, redundancy: Redundancy, now_us: u64) -> Vec<Kind> {
+    fn close(
+        &mut self,
+        sight: &Sight<'_>,
+        redundancy: Redundancy,
+        crowded: &BTreeSet<u64>,
+        now_us: u64,
+    ) -> Vec<Kind> {
         let is_lost = |id: &u64, stripe: &Stripe| {
             let since = self.stripes.get(id);
             let weak = since.is_some_and(|since| now_us.saturating_sub(*since) >= WEAK_US);
             let thin = stripe.units.len() < redundancy.units as usize
                 || stripe.write_quorum < redundancy.write_quorum;
             let leaving = || stripe.units.iter().any(|unit| is_leaving(sight, *unit));
-            !stripe.closed && (weak || thin || leaving())
+            !stripe.closed && (weak || thin || leaving() || crowded.contains(id))
         };
         let mut stripes = sight.order.stripes.iter();
         let Some((id, _)) = stripes.find(|(id, stripe)| is_lost(id, stripe)) else {
             return Vec::new();
         };
-        // This set has R units. W of them live, and none is leaving, so it is never the lost stripe itself.
+        // This set has R units. They live, none is leaving, and they are not crowded, so it is never the lost stripe itself.
         let Some(Placed {
             units,
             write_quorum,
@@ -128,6 +137,9 @@ impl Watches {
         else {
             return Vec::new();
         };
+        if crowded.contains(id) {
+            self.crowded.note_closing(now_us);
+        }
         let open = OpenStripe {
             units,
             write_quorum,

@@ -187,7 +187,10 @@ async fn set_one(call: &Call, path: &OsStr, policy: &Redundancy, converts: bool)
     })?;
     match converts {
         true => setrep::convert(call, &place, policy, None).await.map(drop),
-        false => Ok(()),
+        false => {
+            setrep::note_racks(call, &place, policy).await;
+            Ok(())
+        }
     }
 }
 

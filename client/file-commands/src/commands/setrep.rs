@@ -3,7 +3,7 @@ use dfs_cli::failure::Outcome;
 use dfs_cli::moment::microseconds;
 use dfs_cli::wrote::Wrote;
 use dfs_cli::{Call, ResolvedAddress};
-use dfs_cli::{calendar, figures};
+use dfs_cli::{calendar, figures, racks};
 use dfs_fs::v1::redundancy::Rule;
 use dfs_fs::v1::{Conversion, Redundancy, Setting, Settings};
 use dfs_fs::{Refusal, When};
@@ -98,7 +98,21 @@ pub(super) async fn convert(
         lsn,
     })?;
     note_pause(call, place, Kind::Convert).await;
+    note_racks(call, place, policy).await;
     Ok(lsn)
+}
+
+/// Says if the loss of one rack can be too much for this redundancy. Not every user may see the units.
+pub(super) async fn note_racks(call: &Call, place: &ResolvedAddress, policy: &Redundancy) {
+    let members = place
+        .fs
+        .sequencer_status()
+        .await
+        .ok()
+        .and_then(|it| it.members);
+    if let Some(warning) = racks::warning(&members.unwrap_or_default().units, policy) {
+        call.messages.note(&warning);
+    }
 }
 
 /// Says if the job that was just requested will not run. The request has succeeded, so an error is ignored.

@@ -206,11 +206,17 @@ fn sum<'a>(moves: impl IntoIterator<Item = &'a v1::GroupMove>) -> (u64, u64) {
     moves.fold((0, 0), |(count, bytes), it| (count + 1, bytes + it.bytes))
 }
 
+fn to_other_racks(balance: &v1::Balance) -> String {
+    let groups = figures::count(balance.rack_groups, "group needs", "groups need");
+    format!("{groups} to move to other racks or processes")
+}
+
 /// Describes in one line what moves now, and what would follow.
 fn state(balance: &v1::Balance, planned: &[&v1::GroupMove]) -> String {
     let groups = |count: u64| figures::count(count, "group", "groups");
     let (next, bytes) = sum(planned.iter().copied());
     let next = match next {
+        0 if balance.rack_groups > 0 => to_other_racks(balance),
         0 => "no more files need to move".into(),
         count => format!(
             "{}{} with {} need to move",
@@ -264,9 +270,14 @@ async fn wait(call: &Call, connector: &Arc<NodeConnector>, args: &Args) -> Outco
         let planned: Vec<&v1::GroupMove> = planned(&balance, percent).collect();
         least = least.min(balance.bytes_to_copy + sum(planned.iter().copied()).1);
         // The primary does not know a new unit or the new threshold yet, or something moves or is to move.
-        if is_behind || !is_known || !balance.under_way.is_empty() || !planned.is_empty() {
+        let is_to_move = !planned.is_empty() || balance.paused && balance.rack_groups > 0;
+        if is_behind || !is_known || !balance.under_way.is_empty() || is_to_move {
             settled_at = call.env.now() + SETTLED_AFTER;
         } else if call.env.now() >= settled_at {
+            // Units in other racks may never have room for them.
+            if balance.rack_groups > 0 {
+                call.messages.note(&to_other_racks(&balance));
+            }
             let fields = to_json(&balance, percent, &planned, false);
             return Ok(Look::Ended((lsn, fields, balance.gap_permille)));
         }

@@ -3,7 +3,8 @@ mod topology;
 
 use super::node::asked::Group;
 use crate::dry_runs;
-use crate::status::gather::gather;
+use crate::status::gather::{Seen, gather};
+use crate::status::problems::log::has_records;
 use clap::Subcommand;
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
@@ -120,18 +121,59 @@ async fn list(call: &Call) -> Outcome {
         call.messages
             .note(&format!("{place}: {}", names.join(", ")));
     }
+    if let Some(note) = crowded_log(&seen) {
+        call.messages.note(&note);
+    }
+    let groups = seen.primary().into_iter().flat_map(|(_, it)| &it.groups);
+    let rules = groups.filter_map(|group| group.redundancy);
+    let warnings = rules.filter_map(|rule| dfs_cli::racks::warning(&members.units, &rule));
+    for warning in BTreeSet::from_iter(warnings) {
+        call.messages.note(&warning);
+    }
     let balance = seen
         .primary()
         .and_then(|(_, primary)| primary.balance.as_ref());
     match balance {
         Some(balance) if balance.rack_groups > 0 => call.messages.note(&waiting(balance)),
         Some(_) => {}
-        None if seen.members().is_mirror => {}
+        None if seen.members().is_mirror => call.messages.note(
+            "a mirror does not move its files to other racks or processes, unless you drain units",
+        ),
         None => call
             .messages
             .note("it is not known yet whether files have to move to other racks"),
     }
     Ok(())
+}
+
+/// LOG-D9: says if the loss of one rack or process could take a part of the log away, although there are others.
+fn crowded_log(seen: &Seen) -> Option<String> {
+    let units = seen.members().units;
+    let is_active = |it: &&v1::UnitRef| it.state() == v1::UnitState::Active;
+    let place_of = |stripe: &v1::StripeState| {
+        let holders = units
+            .iter()
+            .filter(|it| stripe.holders.contains(&it.unit_id));
+        let first = holders.clone().nth(1)?;
+        let is_only = |is_there: &dyn Fn(&v1::UnitRef) -> bool| {
+            holders.clone().all(is_there) && !units.iter().filter(is_active).all(is_there)
+        };
+        match is_only(&|it| it.node_id == first.node_id) {
+            true => Some(format!("node/{}", first.node_id)),
+            false => {
+                is_only(&|it| it.rack == first.rack).then(|| dfs_cli::racks::name(&first.rack))
+            }
+        }
+    };
+    let stripes = seen.status.sequencer.stripes.iter();
+    let kept = stripes.filter(|it| !it.closed || has_records(seen, it));
+    let places = BTreeSet::from_iter(kept.filter_map(place_of));
+    (!places.is_empty()).then(|| {
+        format!(
+            "a part of the log is only on {}; it is copied in about a minute, if a unit elsewhere has room",
+            named(places.iter().map(String::as_str))
+        )
+    })
 }
 
 /// Says how many groups of files are not in the right racks yet, and what they wait for.
@@ -146,7 +188,7 @@ fn waiting(balance: &v1::Balance) -> String {
         (false, "") => String::new(),
         (false, what) => format!("; this waits for {what}"),
     };
-    format!("{groups} to other racks{held}")
+    format!("{groups} to other racks or processes{held}")
 }
 
 /// Returns the units that belong to the cluster, by rack.

@@ -123,7 +123,7 @@ fn replaced(seen: &Seen, unit: &v1::UnitRef) -> Option<String> {
     })
 }
 
-/// Shows that files move to emptier disks.
+/// Shows that files move to emptier disks, or apart from each other.
 fn balanced(seen: &Seen) -> Option<String> {
     let balance = seen.primary()?.1.balance.as_ref()?;
     let groups = balance.under_way.len() as u64;
@@ -133,7 +133,14 @@ fn balanced(seen: &Seen) -> Option<String> {
             figures::bytes(balance.bytes_to_copy),
         );
         let paused = if balance.paused { ", paused" } else { "" };
-        format!("files move to emptier disks: {groups}, {left} to copy{paused}; dfsctl balance shows more")
+        let place = if balance.rack_groups > 0 {
+            "other racks or processes"
+        } else {
+            "emptier disks"
+        };
+        format!(
+            "files move to {place}: {groups}, {left} to copy{paused}; dfsctl balance shows more"
+        )
     })
 }
 

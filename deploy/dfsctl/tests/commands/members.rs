@@ -134,3 +134,30 @@ fn a_drain_saves_the_only_copies_from_a_removed_directory() {
     host.stop(&[holder]);
     assert!(host.system.run(["cat", "/file"]).stdout == text.as_bytes());
 }
+
+/// LOG-D9
+#[test]
+fn commands_say_what_would_be_lost_with_one_rack() {
+    let (mut host, first) = (Host::new(), ["one", "two", "three"]);
+    for name in first {
+        host.serve_with(name, "\"unit\"", "rack = \"a\"\n");
+    }
+    host.until("three units", |status| {
+        status["health"] == "healthy" && live_units(status) == 3
+    });
+    host.system.ok(["mkdir", "/early"]);
+    host.serve_with("four", "\"unit\"", "rack = \"b\"\n");
+    host.until("four units", |status| live_units(status) == 4);
+    let set = host.system.run(["ec", "set", "/early", "rs-2-1"]);
+    assert!(
+        set.stderr.contains("the loss of the rack a"),
+        "{}",
+        set.stderr
+    );
+    let listed = host.system.run(["rack", "list"]);
+    assert!(
+        listed.stderr.contains("log is only on the rack a"),
+        "{}",
+        listed.stderr
+    );
+}

@@ -156,6 +156,7 @@ impl Units {
                         full: status.full,
                         extents: status.extents,
                         extent_bytes: status.extent_bytes,
+                        log_bytes: status.log_bytes,
                     };
                     self.space.lock().insert(unit_id, space);
                 }

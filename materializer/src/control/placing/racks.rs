@@ -16,7 +16,7 @@ pub(crate) struct Crowding {
     pairs: usize,
 }
 
-/// The replacement of a unit of a group by a unit in another rack.
+/// The replacement of a unit of a group by a unit in another rack or process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Exchange {
     pub(crate) from: u64,
@@ -56,12 +56,20 @@ impl Units<'_> {
         }
     }
 
+    /// Returns how many units would have to leave their processes, so that none has more than the group may lose.
+    fn beyond(&self, ids: &[u64], spare: usize) -> usize {
+        let is_beyond = |at: &usize| self.beside(ids[*at], &ids[..*at]) >= spare.max(1);
+        (0..ids.len()).filter(is_beyond).count()
+    }
+
     /// Returns the exchange that spreads the group best, if there is one that spreads it better than now. The new unit has
     /// space for these bytes.
     pub(crate) fn better_spread(&self, group: &v1::Group, bytes: u64) -> Option<Exchange> {
         let most_racks = self.most_racks(group.redundancy.as_ref());
-        let now = self.crowding(&group.unit_ids, most_racks);
-        if (now.too_many, now.pairs) == (0, 0) {
+        let spare = group.unit_ids.len().saturating_sub(group.to_read());
+        let judge = |ids: &[u64]| (self.crowding(ids, most_racks), self.beyond(ids, spare));
+        let now = judge(&group.unit_ids);
+        if (now.0.too_many, now.0.pairs) == (0, 0) {
             return None;
         }
         let exchanges = group.unit_ids.iter().filter_map(|from| {
@@ -71,7 +79,7 @@ impl Units<'_> {
             let to = self.best_beside(&next, &group.unit_ids, bytes, &loads, most_racks)?;
             next.push(to);
             let exchange = Exchange { from: *from, to };
-            Some((self.crowding(&next, most_racks), exchange))
+            Some((judge(&next), exchange))
         });
         let best = exchanges.min_by_key(|(crowding, _)| *crowding)?;
         (best.0 < now).then_some(best.1)
@@ -222,6 +230,18 @@ mod tests {
         assert_eq!(new.unit_ids, [1, 3, 5]);
         let best = units.best_beside(&[1, 3], &[5], 0, &Loads::new(), usize::MAX);
         assert_eq!(best, Some(6));
+    }
+
+    #[test]
+    fn a_group_leaves_the_one_process_that_has_all_its_copies() {
+        let mut members = members(&[""; 5]);
+        members.units[..3].iter_mut().for_each(|it| it.node_id = 1);
+        let units = Units::new(&members);
+        let to = |rule, ids: &[u64]| units.better_spread(&group(rule, ids), 0).map(|it| it.to);
+        assert_eq!(to("replicated-3", &[1, 2, 3]), Some(4));
+        assert_eq!(to("replicated-3", &[1, 2, 4]), None);
+        assert_eq!(to("rs-2-1", &[1, 2, 4]), Some(5));
+        assert_eq!(to("replicated-1", &[1]), None);
     }
 
     #[test]
