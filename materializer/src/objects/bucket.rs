@@ -161,11 +161,7 @@ impl Version {
         let changed_us = self.spot.row.log_time_us;
         v1::ObjectAge {
             inode: self.spot.inode(),
-            created_us: if is_put {
-                mtime_us
-            } else {
-                mtime_us.max(changed_us)
-            },
+            created_us: mtime_us.max(if is_put { stored.put_us } else { changed_us }),
             changed_us,
             is_exempt: !is_put && self.spot.is_directory(),
         }

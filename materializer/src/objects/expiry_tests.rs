@@ -1,7 +1,8 @@
 //! Tests that an expiry ends only what a lifecycle rule has judged (FOLD-O4), and only as the owner may (FOLD-O6).
-use super::tests::{Rig, request};
+use super::tests::{Rig, putting, request};
 use crate::alone::{Alone, inline, make, path, put};
 use crate::permit::tests::commands::{change, gate, user};
+use crate::plan::merge_tests::content;
 use crate::plan::quota_tests::quota;
 use dfs_rpc::caller::Caller;
 use dfs_wire::objects::{ENABLED, LIFECYCLE, SUSPENDED};
@@ -155,6 +156,43 @@ fn a_file_ages_from_its_arrival_and_a_directory_does_not_expire() {
     let [directory, file] = [page.ages[0], page.ages[1]];
     assert!(directory.is_exempt && !file.is_exempt);
     assert!(file.created_us > 0 && file.created_us == file.changed_us);
+}
+
+#[test]
+fn an_earlier_version_stays_while_the_latest_one_is_lost() {
+    let mut rig = with_rules();
+    rig.set_versioning(ENABLED);
+    rig.put("k", "1");
+    let large = v1::ChangeObject {
+        content: Some(content(vec![rig.alone.extent(1, 1 << 20)])),
+        ..putting("k", "2")
+    };
+    rig.change(large).unwrap();
+    let earlier = judged(&rig, "k", 1, Expiry::Earlier);
+    rig.alone.units = vec![v1::UnitRef {
+        unit_id: 1,
+        state: v1::UnitState::Dead.into(),
+        ..v1::UnitRef::default()
+    }];
+    assert_eq!(expire(&mut rig, "k", earlier.clone()), Err(Code::Lost));
+    rig.alone.units.clear();
+    assert_eq!(expire(&mut rig, "k", earlier), Ok(()));
+}
+
+#[test]
+fn an_object_does_not_age_when_its_time_is_set_back() {
+    let mut rig = with_rules();
+    rig.put("k", "1");
+    let put_us = ages(&rig, "").unwrap().ages[0].created_us;
+    let touch = v1::SetAttr {
+        path: path("/b/k"),
+        mtime_ns: Some(1),
+        ..v1::SetAttr::default()
+    };
+    rig.alone.act(v1::mutate::Op::SetAttr(touch)).unwrap();
+    let page = ages(&rig, "").unwrap();
+    assert!(put_us > 0 && page.objects[0].mtime_ns == 1);
+    assert_eq!(page.ages[0].created_us, put_us);
 }
 
 #[test]

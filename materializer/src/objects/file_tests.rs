@@ -106,20 +106,27 @@ fn a_file_does_not_take_the_number_of_a_displaced_object() {
 
 #[test]
 fn an_old_file_that_was_moved_to_a_key_is_kept_as_a_new_version() {
-    let mut rig = Rig::new();
-    write(&mut rig, "/b/old", b"333");
-    rig.set_versioning(ENABLED);
-    rig.put("k", "1");
-    rig.put("k", "22");
-    let rename = v1::Rename {
-        from: path("/b/old"),
-        to: path("/b/k"),
-        ..v1::Rename::default()
-    };
-    rig.alone.act(Op::Rename(rename)).unwrap();
-    rig.put("k", "4444");
-    let sizes: Vec<u64> = versions(&rig).iter().map(|it| it.1).collect();
-    assert_eq!(sizes, [4, 3, 1]);
+    for is_put in [false, true] {
+        let mut rig = Rig::new();
+        rig.set_versioning(ENABLED);
+        if is_put {
+            rig.put("old", "333");
+        } else {
+            write(&mut rig, "/b/old", b"333");
+        }
+        rig.alone.now_ns += 1_000;
+        rig.put("k", "1");
+        rig.put("k", "22");
+        let rename = v1::Rename {
+            from: path("/b/old"),
+            to: path("/b/k"),
+            ..v1::Rename::default()
+        };
+        rig.alone.act(Op::Rename(rename)).unwrap();
+        rig.put("k", "4444");
+        let sizes: Vec<u64> = versions(&rig).iter().map(|it| it.1).collect();
+        assert_eq!(sizes, [4, 3, 1], "{is_put}");
+    }
 }
 
 #[test]

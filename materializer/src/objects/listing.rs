@@ -392,7 +392,7 @@ impl<'a> Lister<'_, 'a> {
         if version.spot.size() > 0 && if_allowed(bucket.need_read(&version.spot))? != Some(false) {
             version.info.etag.clear();
         }
-        version.info.details = Bytes::new();
+        (version.info.details, version.info.put_us) = (Bytes::new(), 0);
         if self.with_ages {
             self.page.ages.push(version.age());
             self.tag_bytes += version.info.tags.len();

@@ -73,7 +73,11 @@ pub(super) fn joined(winner: &Node, loser: &Node) -> Option<ObjectInfo> {
 /// of the two is a copy that an older build has sent without its object.
 fn after_change(had: ObjectInfo, sent: ObjectInfo) -> ObjectInfo {
     match had.etag == sent.etag {
-        true => sent,
+        // An older build drops the time.
+        true => ObjectInfo {
+            put_us: sent.put_us.max(had.put_us),
+            ..sent
+        },
         false => ObjectInfo {
             tags: sent.tags,
             ..had

@@ -145,7 +145,10 @@ impl Repairing {
             let quiet_us = closed_us.unwrap_or(now_us) + WRITERS_LEAVE_US;
             let has_left = now_us >= quiet_us;
             let total = held.totals.get(&group.group);
-            let is_copied = total.is_some() && is_whole(group, comparisons, &lacking, &mut known);
+            let is_copied = total.is_some_and(|total| {
+                is_whole(group, comparisons, &lacking, &mut known)
+                    && !lacking.is_all_lost(group, total, &units)
+            });
             // The new copies count only after the change, so stored files must not wait for an upload then.
             let is_urgent = has_left && is_copied && units.is_endangered(group);
             let is_over = group.frozen || is_urgent || now_us >= changing_us + UPLOADS_END_US;
@@ -259,6 +262,8 @@ struct Left {
     amount: v1::Amount,
     /// The space that it takes on the disk.
     disk_bytes: u64,
+    /// The number of further extents, which cannot be copied.
+    lost: u64,
 }
 
 /// The totals of the extents that joining units lack, by unit and group.
@@ -286,10 +291,12 @@ impl Lacking {
                     let own_doubt = lack.is_damaged && !lack.is_surely_damaged(group.chosen_lsn);
                     own_doubt || holders.in_doubt(*id, lack.group).any(is_awaited)
                 };
+                let left = lacking.entry((*unit, lack.group)).or_default();
                 if can_copy() || may_have() {
-                    let left = lacking.entry((*unit, lack.group)).or_default();
                     add(&mut left.amount, lack.copy.length);
                     left.disk_bytes += disk_bytes(lack.copy.length);
+                } else {
+                    left.lost += 1;
                 }
             }
         }
@@ -298,6 +305,13 @@ impl Lacking {
 
     fn of(&self, unit: u64, group: u64) -> Left {
         self.0.get(&(unit, group)).copied().unwrap_or_default()
+    }
+
+    /// Returns whether a group cannot be read, and its chosen units would not change that. Plans know such a loss only by
+    /// its Dead units (FOLD-B21).
+    fn is_all_lost(&self, group: &v1::Group, total: &Total, units: &Units<'_>) -> bool {
+        let has_nothing = |unit| self.of(unit, group.group).lost >= total.amount.extents;
+        total.amount.extents > 0 && units.to_spare(group) < 0 && joining(group).all(has_nothing)
     }
 
     /// Returns the most bytes that a chosen unit still has to copy: all of them until it has listed what it has.

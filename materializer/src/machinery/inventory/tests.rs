@@ -280,7 +280,7 @@ fn nobody_takes_a_place_before_checksums_are_compared() {
 #[test]
 fn a_lost_extent_does_not_keep_the_other_files_short_of_copies() {
     use v1::UnitState::{Active, Dead};
-    let changes = |unit_ids: &[u64], state: v1::UnitState, long_away| {
+    let with_extents = |count: usize, unit_ids: &[u64], state: v1::UnitState, long_away| {
         let mut members = members(4);
         let third = &mut members.units[2];
         (third.live, third.state, third.long_away) = (false, state.into(), long_away);
@@ -305,16 +305,28 @@ fn a_lost_extent_does_not_keep_the_other_files_short_of_copies() {
             passes: [passed((1, &&[1, 2, 4][..]))].into(),
             ..Comparisons::default()
         };
+        let extent = Extent {
+            id: MOVED,
+            group: 7,
+            length: 7,
+            made: 1,
+            is_needed: true,
+        };
+        let mut held = HeldBytes::new(&groups, &members);
+        held.count(&vec![extent; count]);
         let seen = Seen {
             comparisons: &comparisons,
             is_summed: true,
             groups: &groups,
-            held: &HeldBytes::new(&groups, &members),
+            held: &held,
             members: &members,
             left: &BTreeSet::new(),
         };
         Repairing::default().look(0, &seen).findings[&7].whole_since == SINCE
     };
+    let changes = |unit_ids, state, long_away| with_extents(2, unit_ids, state, long_away);
+    assert!(!with_extents(1, &[3], Dead, false), "unit 4 has nothing");
+    assert!(with_extents(1, &[1, 3], Dead, false));
     assert!(changes(&[1, 2, 3], Dead, false));
     assert!(changes(&[1, 3], Dead, false));
     assert!(changes(&[3], Dead, false), "unit 4 has all other extents");

@@ -3,6 +3,7 @@ use super::Plan;
 use crate::plan::Unplanned;
 use crate::state::copying;
 use crate::state::extent_groups::ExtentGroups;
+use crate::state::values::EntryValue;
 use crate::state::walk::Operation;
 use dfs_wire::{Code, v1};
 use std::collections::BTreeSet;
@@ -27,9 +28,20 @@ pub(super) fn check_copied(
     Ok(())
 }
 
+/// Says why some extents of this file are lost.
+pub(super) fn of_file(
+    plan: &Plan<'_>,
+    tree: u64,
+    entry: &EntryValue,
+) -> Result<Option<String>, Unplanned> {
+    let last = entry.content.as_ref().map_or(&[][..], |it| &it.extents);
+    let rows = (entry.chunked_extents > 0).then(|| copying::source(tree, entry, 0));
+    among_stored(plan, last, rows)
+}
+
 /// Says why some extents of a file are lost. Of a `source`, it reads only the first rows: a large file takes turns among
 /// its groups, and a plan must be quick.
-pub(super) fn among_stored(
+fn among_stored(
     plan: &Plan<'_>,
     extents: &[v1::ExtentRef],
     source: Option<v1::ContentSource>,

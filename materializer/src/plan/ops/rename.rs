@@ -127,7 +127,8 @@ fn check_replaced(
     let directory = v1::Kind::Directory;
     if (entry.kind() == directory) != (replaced.kind() == directory) {
         let why = format!("{} cannot replace {words}", kind_in_words(entry));
-        return Err(operation.refuse(Code::WrongKind, why).into());
+        let refusal = operation.refuse(Code::WrongKind, why);
+        return Err(refusal.found(replaced.kind()).into());
     }
     if replaced.kind() == directory && !plan.planning.is_empty(to.tree, replaced.inode)? {
         return Err(operation

@@ -108,7 +108,8 @@ impl Visit {
         if version.is_some() || self.when() != When::Head {
             return None;
         }
-        let mut created_us = found.object.mtime_ns.max(0).cast_unsigned() / 1000;
+        let mtime_us = found.object.mtime_ns.max(0).cast_unsigned() / 1000;
+        let mut created_us = mtime_us.max(found.info.put_us);
         // A file that S3 did not write has such an ETag, and ages from its last change.
         if found.is_plain_file() {
             created_us = created_us.max(found.page.file.as_ref()?.log_time_us);

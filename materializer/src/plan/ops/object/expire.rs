@@ -4,7 +4,7 @@ use super::{uploads, versions};
 use crate::objects::names::{Area, Ending, KeyPath};
 use crate::objects::{Bucket, Version};
 use crate::permit::{Rights, Who};
-use crate::plan::ops::Plan;
+use crate::plan::ops::{Plan, lost};
 use crate::plan::{Planning, Unplanned};
 use crate::state::walk::Operation;
 use dfs_rpc::caller::{Caller, Verified};
@@ -102,6 +102,14 @@ fn still_judged(
         }
     }
     let latest = bucket.version(edit.path, &edit.above, None)?;
+    // FOLD-B21: it may be the last version that can be read.
+    if expire.expiry() == Expiry::Earlier
+        && let Some(latest) = &latest
+        && let Some(why) = lost::of_file(edit.plan, bucket.tree(), latest.spot.entry())?
+    {
+        let why = format!("its latest version cannot be read: {why}");
+        return Err(edit.refuse(Code::Lost, why));
+    }
     let is_latest = latest.is_some_and(|latest| latest.spot.inode() == judged.inode);
     let is_marker = found.info.is_delete_marker;
     let holds = match expire.expiry() {

@@ -9,7 +9,6 @@ use crate::plan::Unplanned;
 use crate::plan::ops::splice::{self, Change, EXTENTS_PER_FILE};
 use crate::plan::ops::{copy, lost, place};
 use crate::state::content::{self, Wanted, is_in_extents, patches};
-use crate::state::copying;
 use bytes::Bytes;
 use dfs_wire::contents::extents_in;
 use dfs_wire::crc32c::combine;
@@ -118,10 +117,7 @@ fn find_parts(
 
 /// The code is not LOST, because clients of S3 would only repeat the request.
 fn check_not_lost(edit: &Edit<'_, '_>, part: &Spot, number: u32) -> Result<(), Unplanned> {
-    let entry = part.entry();
-    let last = entry.content.as_ref().map_or(&[][..], |it| &it.extents);
-    let rows = (entry.chunked_extents > 0).then(|| copying::source(edit.bucket.tree(), entry, 0));
-    let Some(why) = lost::among_stored(edit.plan, last, rows)? else {
+    let Some(why) = lost::of_file(edit.plan, edit.bucket.tree(), part.entry())? else {
         return Ok(());
     };
     let why = format!("part {number} must be uploaded again: {why}");

@@ -5,6 +5,7 @@ use super::{locks, uploads};
 use crate::objects::names::{Area, Ending};
 use crate::objects::{self, Version};
 use crate::plan::Unplanned;
+use crate::state::pins;
 use dfs_wire::objects::ObjectDone;
 use dfs_wire::v1::Versioning;
 use dfs_wire::v1::put_object::Source;
@@ -55,19 +56,23 @@ impl Standing {
         if let Some(null) = &self.null {
             edit.remove_version(null)?;
         }
-        let mut newest = 0;
-        for version in self.hidden.iter().chain(&self.at_path) {
+        let ended = || self.hidden.iter().chain(&self.at_path);
+        // A stream may have brought an earlier version with a higher number than the current one has.
+        let earlier = match versioning {
+            Versioning::Off => 0,
+            _ => newest_number(edit, ended().map(|it| !it.order()).min().unwrap_or(0))?,
+        };
+        let mut newest = earlier;
+        for version in ended() {
             match (versioning, version.info.version) {
                 (Versioning::Enabled, _) | (Versioning::Suspended, 1..) => {
-                    newest = newest.max(keep(edit, version)?);
+                    newest = newest.max(keep(edit, version, earlier)?);
                 }
                 _ => remove(edit, version)?,
             }
         }
         if versioning != Versioning::Off {
-            // A stream may have brought an earlier version with a higher number than the current one has.
-            let of_current = self.current().map_or(0, |it| !it.order());
-            newest = newest_number(edit, newest)?.max(of_current);
+            newest = newest.max(self.current().map_or(0, |it| !it.order()));
         }
         // FOLD-O4: the record of a numbered version makes an inode after this, so that number is never assigned again.
         let (number, mut info) = (number_above(edit, newest), v1::ObjectInfo::default());
@@ -94,9 +99,9 @@ fn number_above(edit: &mut Edit<'_, '_>, newest: u64) -> u64 {
     }
 }
 
-/// Makes a current version an earlier one, and returns its number.
-fn keep(edit: &mut Edit<'_, '_>, version: &Version) -> Result<u64, Unplanned> {
-    let number = kept_number(edit, version)?;
+/// Makes a current version an earlier one, and returns its number. No earlier one has a number above `newest`.
+fn keep(edit: &mut Edit<'_, '_>, version: &Version, newest: u64) -> Result<u64, Unplanned> {
+    let number = kept_number(edit, version, newest)?;
     let (key, ending) = (edit.path.key, Ending::of_version(number));
     let mut target = edit.numbered_target(Area::Versions, ending)?;
     // An entry that somebody has put there must not be replaced.
@@ -113,19 +118,31 @@ fn keep(edit: &mut Edit<'_, '_>, version: &Version) -> Result<u64, Unplanned> {
     Ok(number)
 }
 
-/// Returns the number with which a version is kept. A file from another interface may have an inode that is older than
-/// the versions before it. It then gets a new number, or lifecycle rules would take it for the oldest one.
-fn kept_number(edit: &mut Edit<'_, '_>, version: &Version) -> Result<u64, Unplanned> {
+/// Returns the number with which a version is kept. A file from another interface, or an object from another key, may be older
+/// than the versions before it. It then gets a new number, or lifecycle rules would take it for the oldest one.
+fn kept_number(edit: &mut Edit<'_, '_>, version: &Version, newest: u64) -> Result<u64, Unplanned> {
     let stored = objects::info_of(version.spot.entry()).unwrap_or_default();
     let is_put = !stored.etag.is_empty() && stored.version == version.info.version;
-    if is_put || stored.lock.is_some() {
+    let stays = newest <= !version.order() || stored.lock.is_some();
+    // A stream also brings higher numbers. The other cluster may have locked the object, which could then not be moved.
+    if stays || is_put && (!is_older(edit, version)? || has_streams(edit)?) {
         return Ok(version.info.version);
     }
-    let newest = newest_number(edit, 0)?;
-    Ok(match newest > !version.order() {
-        true => number_above(edit, newest),
-        false => version.info.version,
-    })
+    Ok(number_above(edit, newest))
+}
+
+/// Returns whether the newest earlier version was made after this one.
+fn is_older(edit: &Edit<'_, '_>, version: &Version) -> Result<bool, Unplanned> {
+    let earlier = edit.bucket.newest_earlier(edit.path.key)?;
+    let made_us = version.age().created_us;
+    Ok(earlier
+        .first()
+        .is_some_and(|it| it.age().created_us > made_us))
+}
+
+fn has_streams(edit: &Edit<'_, '_>) -> Result<bool, Unplanned> {
+    let is_stream = |kind| kind == v1::NamedPinKind::Stream;
+    Ok(!pins::of_kinds(edit.plan.planning.folded, is_stream)?.is_empty())
 }
 
 /// Stores the number that a version shows, so that it keeps this number when the reason for it ends.
@@ -267,6 +284,7 @@ pub(super) fn put(
         tags: put.tags.clone(),
         details: put.details.clone(),
         lock,
+        put_us: edit.plan.context.now_ns.max(0).cast_unsigned() / 1000,
         ..standing.end(edit)?
     };
     if let Some(name) = directory
