@@ -35,13 +35,14 @@ impl Fs {
                 Some(first) => first.value,
                 None => newest.stat(at, When::Head).await?.value,
             };
+            // A removed entry keeps its version and its place.
+            if !is_found_by_place(&entry) || entry.name.is_empty() && is_about_name(&op) {
+                return Err(nameless(at, &entry));
+            }
             match refused {
                 // Version and place have not changed, so the condition of the request itself has failed.
                 Some((seen, refusal)) if seen == (entry.lsn, entry.parent) => return Err(refusal),
                 _ => {}
-            }
-            if !is_found_by_place(&entry) || entry.name.is_empty() && is_about_name(&op) {
-                return Err(nameless(at, &entry));
             }
             let mut op = op.clone();
             if let Some(path) = changed(&mut op, &at.to_wire()) {

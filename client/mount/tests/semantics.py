@@ -218,6 +218,17 @@ def paths(a, b):
 
 
 @promise
+def attributes_of_replaced(a, b):
+    """`chmod`, `chown` and `utime` do not fail because another machine has just replaced the file once, unless it is open on this machine."""
+    (a / "f").touch()
+    for number in range(20):
+        (a / "next").touch()
+        os.stat(b / "f")
+        os.rename(a / "next", a / "f")
+        assert error_of(os.utime, b / "f", (number, number)) == 0
+
+
+@promise
 def notices(a, b):
     """`stat`, and reads of a file that is already open, show the changes of other machines after the delay of the stream of changes. From Linux 6.2 on, a file system that is mounted below a directory stays when the mount invalidates the name of that directory, if the next look-up finds it there again."""
     (a / "f").write_bytes(b"old")
@@ -650,7 +661,7 @@ def handles(a, _):
 
 @promise
 def locks(a, b):
-    """Locks of `flock` and `fcntl` hold across machines, and end when their file is closed. What was written before an unlock is read after the next lock."""
+    """Locks of `flock` and `fcntl` hold across machines, and end when their file is closed. What was written to the locked file before an unlock is read after the next lock. If the lock protects other files, close them before the unlock, and open them after the lock."""
     here, there = opened(a / "f"), opened(b / "f")
     for number in range(4):
         writer, reader = (here, there) if number % 2 else (there, here)

@@ -151,7 +151,27 @@ impl Mount {
         if change.size.is_some() && (shown.is_err() || is_call_abandoned()) {
             self.with(|state| state.table.invalidate(ino));
         }
-        shown
+        match shown {
+            Err(it) if it == Errno::ENOENT => Err(self.error_of_removed(ino).await),
+            shown => shown,
+        }
+    }
+
+    /// Another machine may have replaced the file, and ESTALE lets the kernel look its name up again. The kernel does not
+    /// say whether a call has a descriptor, and repeats no such call.
+    async fn error_of_removed(&self, ino: u64) -> Errno {
+        let has_path = |state: &mut State| {
+            // The mount does not learn when a special file is opened.
+            state
+                .node(ino)
+                .is_ok_and(|it| !it.entry.is_directory() && it.entry.special.is_none())
+                && state.files.get(&ino).is_none_or(|it| it.handles == 0)
+        };
+        if !self.with(has_path) {
+            return Errno::ENOENT;
+        }
+        self.hear_all().await;
+        Errno::ESTALE
     }
 
     async fn set_all_but_size(&self, ino: u64, change: Change) -> Answered<Shown> {
