@@ -313,11 +313,14 @@ impl Reached {
     fn top(&self, address: &Address) -> Outcome<Top> {
         let branch = branch_of(address).unwrap_or_default();
         let mut roots = Top::roots(&self.replayed.state)?.into_iter();
-        let Some(mut top) = roots.find(|root| root.branch == branch) else {
-            let (what, why) = (
-                format!("no branch `{branch}`"),
-                "it did not exist at that moment",
-            );
+        // A snapshot is read from a later state. The tree of a branch is the LSN of its creation.
+        let lsn = self.replayed.moment.lsn;
+        let Some(mut top) = roots.find(|it| it.branch == branch && it.path.tree <= lsn) else {
+            let why = match self.digest() {
+                Some(_) => "it did not exist at that moment",
+                None => "it did not exist at that moment, or has been deleted since",
+            };
+            let what = format!("no branch `{branch}`");
             return Err(Failure::new(
                 Exit::NotFound,
                 what,
@@ -341,22 +344,13 @@ fn wanted(call: &Call) -> Wanted {
 }
 
 /// Parses an address in the archive: `/path`, or `branch:/path`.
-fn archived_address(call: &Call, typed: &OsStr) -> Outcome<Address> {
+fn archived_address(typed: &OsStr) -> Outcome<Address> {
     let address = Address::parse(typed).map_err(|bad| Failure::address(typed, bad))?;
-    let is_snapshot = matches!(wanted(call), Wanted::Snapshot(_));
-    let (why, advice) = if address.moment.is_some() || address.prefixes.len() > 1 {
-        (
-            "an address in an archive has no moment and no profile",
-            "Name the moment with --at; if the @ is part of the name, write @@",
-        )
-    } else if is_snapshot && branch_of(&address).is_some() {
-        (
-            "a snapshot has only the main tree",
-            "Give an LSN or a time with --at",
-        )
-    } else {
+    if address.moment.is_none() && address.prefixes.len() <= 1 {
         return Ok(address);
-    };
+    }
+    let why = "an address in an archive has no moment and no profile";
+    let advice = "Name the moment with --at; if the @ is part of the name, write @@";
     Err(Failure::usage(
         format!("cannot read {address}"),
         why,

@@ -34,7 +34,7 @@ pub struct Args {
 }
 
 pub(super) async fn run(call: &Call, args: Args) -> Outcome {
-    let top = args.path.as_deref().map(|it| archived_address(call, it));
+    let top = args.path.as_deref().map(archived_address);
     let top = top.transpose()?;
     let need = if top.is_some() {
         Need::Tree

@@ -97,7 +97,7 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
         let using = async |reached: &Reached| cluster(call, &args, reached).await;
         return args.reading.with_state(call, Need::State, using).await;
     };
-    let from = archived_address(call, path)?;
+    let from = archived_address(path)?;
     if branch_of(&from).is_some() && args.to.is_none() {
         let (what, why) = (
             format!("cannot restore {from}"),

@@ -360,8 +360,9 @@ fn a_snapshot_is_restored_by_its_name_also_if_it_is_deleted_or_older_than_the_ar
         ok(&system, "put --skip never a /a");
         ok(&system, &format!("snapshot create / {name}"));
     };
+    system.steps("branch create old; mkdir old:/only");
     snapshot("early");
-    ok(&system, "rm -y /a");
+    system.steps("rm /a; rm -r old:/only; branch create new");
     ok(&system, "backup schedule ./archive");
     archive(&system, |it| it["backup"] == 1);
     snapshot("brief");
@@ -373,6 +374,10 @@ fn a_snapshot_is_restored_by_its_name_also_if_it_is_deleted_or_older_than_the_ar
         ok(&system, &restore);
         assert_eq!(ok(&system, &format!("cat /{name}")), name);
     }
+    let restore =
+        |path| format!("backup restore ./archive --at snap/early --path {path} --to /back");
+    system.refused(3, restore("new:/").split(' '));
+    system.steps(&format!("{}; test -d /back", restore("old:/only")));
     assert!(ok(&system, "replay ./archive --at snap/brief").contains("digest"));
     system.refused(12, "replay ./archive --at snap/early".split(' '));
     system.refused(3, "replay ./archive --at snap/never".split(' '));
