@@ -12,7 +12,7 @@ use crate::relay::Message;
 use dfs_cli::{Exit, Failure, Outcome};
 use dfs_fs::v1::FeedAction;
 use dfs_fs::v1::object_request::Wanted;
-use dfs_fs::{Address, Fs, ObjectAddress, Refusal, When, v1};
+use dfs_fs::{Address, Fs, ObjectAddress, Refusal, When, is_unfinished, v1};
 use dfs_wire::objects::{
     EVENT_TARGET, KEY_BYTES_MAX, NOTIFICATIONS, NOTIFICATIONS_MAX, PAGE_OBJECTS_MAX,
 };
@@ -167,6 +167,13 @@ impl Notifier {
             sides.extend([(after, Side::Before), (before, Side::After)]);
         }
         let mut steps = Vec::new();
+        // The file of a large transfer has its event when it gets its name.
+        sides.retain(|(path, _)| {
+            !path
+                .rsplit(|it| *it == b'/')
+                .next()
+                .is_some_and(is_unfinished)
+        });
         for (path, side) in sides {
             if is_directory && moves_keys(event) {
                 steps.extend(Box::pin(self.hidden_steps(event, path, side)).await?);

@@ -65,6 +65,13 @@ async fn remove_at(call: &Call, place: &ResolvedAddress, args: &Args) -> Outcome
     })?;
     call.undoing.has_removed(place, removal.first_lsn);
     let done = removal.last;
+    // Unlike in a shell, a pattern matches it too.
+    if done.entries > 0 && place.at.name() == Some(dfs_wire::objects::HIDDEN.as_bytes()) {
+        let typed = &place.typed;
+        call.messages.note(&format!(
+            "warning: {typed} holds the earlier versions and the uploads of its bucket"
+        ));
+    }
     // The record has the number of entries in the directory itself, but not of those below them.
     let below = if done.entries == 0 { Some(0) } else { below };
     let more = match below {

@@ -22,7 +22,11 @@ pub(super) async fn run(call: &Call, name: &str) -> Outcome {
     let mut merge = root.fs.merge_branch(&branch, root.when).await?;
     let (mut counts, mut items) = (Counts::default(), Itemized::new(call, "MergeStep"));
     call.undoing.replaces();
-    while let Some(entries) = merge.next_steps().await? {
+    while let Some(entries) = merge
+        .next_steps()
+        .await
+        .inspect_err(|_| counts.tell_part(call))?
+    {
         for entry in &entries {
             counts.add(entry.outcome);
             if let Some(line) = line_of(entry, dry_run) {
@@ -62,6 +66,15 @@ impl Counts {
             _ => &mut self.conflicts,
         };
         *count += 1;
+    }
+
+    /// Says that a merge which has failed has changed the main tree.
+    fn tell_part(&self, call: &Call) {
+        if self.merged > 0 && !call.options.dry_run {
+            let done = changes(self.merged);
+            call.messages
+                .note(&format!("merged at least {done} before this error"));
+        }
     }
 
     fn line(&self, lsn: u64, dry_run: bool) -> String {

@@ -71,7 +71,11 @@ impl Report {
             .flatten()
             .into_iter()
             .collect();
-        lines.push(line("live", space.live, "existing files need it"));
+        lines.push(line(
+            "live",
+            space.live,
+            "existing files and snapshots of the state need it",
+        ));
         lines.push(line("history", space.history, "needed to read the past"));
         if space.awaits_sessions.sum.extents > 0 {
             let what =
