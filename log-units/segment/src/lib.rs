@@ -98,7 +98,7 @@ pub const KIND_MAX: u8 = 239;
 /// The settings of a stream.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// The size of the first segment after an open. Each later one is twice as large as the one before.
+    /// The size of the first segment. Later ones double while they are filled.
     pub segment_bytes_min: u64,
     /// The largest size of a segment.
     pub segment_bytes_max: u64,

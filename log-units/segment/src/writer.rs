@@ -36,6 +36,8 @@ pub struct Writer {
     front: Option<Vec<Bytes>>,
     /// The disk had no space for the last write, so nothing more is written to the active segment (SEGMENT-S5).
     is_spoiled: bool,
+    /// The active segment is not the one that the open has made.
+    has_rolled_over: bool,
     /// The entries of the active segment, for its footer.
     rows: Vec<IndexRow>,
     stage: Stage,
@@ -101,6 +103,7 @@ impl Writer {
             active,
             front,
             is_spoiled: false,
+            has_rolled_over: false,
             rows,
             stage,
             key,
@@ -271,6 +274,7 @@ impl Writer {
     /// Makes the next segment the active one. It checks for space before it changes anything (SEGMENT-S4).
     async fn roll_over(&mut self) -> Result<(), CommitError> {
         let spare = self.take_spare().await?;
+        self.has_rolled_over = true;
         let is_closed = !self.is_spoiled && self.close_segment().await?;
         if !is_closed {
             self.cut_active().await;
@@ -508,12 +512,18 @@ impl Writer {
         self.or_poison(removed)
     }
 
+    /// An open uses the spare, however little the segment before it holds. So restarts alone must not make the files larger.
     fn next_segment_bytes(&self) -> u64 {
-        let twice = self.active.header.file_bytes.get().saturating_mul(2);
-        twice.clamp(
+        let (least, most) = (
             self.options.segment_bytes_min,
             self.options.segment_bytes_max,
-        )
+        );
+        let active = self.active.header.file_bytes.get();
+        let next = match self.has_rolled_over {
+            true => active.saturating_mul(2),
+            false => active.max(least.saturating_mul(2)),
+        };
+        next.clamp(least, most)
     }
 
     /// Begins to make the file for the next segment, so that no commit has to wait for it.

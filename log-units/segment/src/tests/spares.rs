@@ -111,3 +111,21 @@ fn a_file_without_length_becomes_no_segment() {
         assert!(opened.report.end >= end);
     });
 }
+
+#[test]
+fn restarts_do_not_make_the_files_larger() {
+    SimWorld::run(1, |world| async move {
+        let options = Options {
+            segment_bytes_min: 1 << 20,
+            segment_bytes_max: 64 << 20,
+            ..options(None)
+        };
+        for _ in 0..4 {
+            let machine = Machine::start(&world);
+            let mut opened = machine.open(&options).await.expect("open");
+            machine.env.sleep(Duration::from_secs(5)).await;
+            assert_eq!(spare_bytes(&mut opened).await, 2 << 20);
+            world.crash(super::NODE);
+        }
+    });
+}
