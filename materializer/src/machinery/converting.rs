@@ -208,13 +208,12 @@ impl Converting {
             searched += SEARCH_STEP_MAX.min(self.hub.env.now() - begun);
             total += found.total_bytes;
             done += found.done_bytes;
-            let mut of_groups: BTreeMap<u64, BTreeMap<ExtentKey, Convertible>> = BTreeMap::new();
-            for extent in found.extents {
-                let extents = of_groups.entry(extent.group).or_default();
-                extents.insert(extent.id, extent);
-            }
-            for (id, extents) in of_groups {
+            for (id, extents) in by_groups(found.extents) {
                 let group = groups.iter().find(|group| group.group == id);
+                // Nobody can store an earlier version again, so the conversion does not wait for a lost one.
+                if found.is_of_history && group.is_none_or(|it| is_lost(it, &self.hub.members())) {
+                    continue;
+                }
                 let Some(from) = group.filter(|group| group.frozen) else {
                     left.insert(id);
                     continue;
@@ -227,6 +226,9 @@ impl Converting {
                     match self.convert(&search, from, extents).await {
                         Ok(0) => staying += extents.len() as u64,
                         Ok(bytes) => (done, has_moved) = (done + bytes, true),
+                        Err(it) if found.is_of_history && is_gone(&it) => {
+                            staying += extents.len() as u64
+                        }
                         Err(refusal) => failed = Some(refusal),
                     }
                     self.progress.done_bytes = done.max(self.progress.done_bytes);
@@ -439,6 +441,33 @@ fn next(read: &Snapshot) -> Result<Next, ViewError> {
         is_paused: Kind::Convert.is_paused(&settings),
         collects: !keeps_garbage(&settings),
     })
+}
+
+fn by_groups(extents: Vec<Convertible>) -> BTreeMap<u64, BTreeMap<ExtentKey, Convertible>> {
+    let mut groups = BTreeMap::<u64, BTreeMap<_, _>>::new();
+    for extent in extents {
+        groups
+            .entry(extent.group)
+            .or_default()
+            .insert(extent.id, extent);
+    }
+    groups
+}
+
+/// Returns whether so many units of the group were given up that the others cannot read it.
+fn is_lost(group: &v1::Group, members: &v1::Members) -> bool {
+    let units = members
+        .units
+        .iter()
+        .filter(|it| it.state() != v1::UnitState::Dead);
+    units
+        .filter(|it| group.unit_ids.contains(&it.unit_id))
+        .count()
+        < group.to_read()
+}
+
+fn is_gone(refusal: &Refusal) -> bool {
+    refusal.is_data_loss() || refusal.code() == Code::NotFound
 }
 
 /// Chooses a complete group, so that converted files are spread over all open ones. The choice depends on the first extent. So

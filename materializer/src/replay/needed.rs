@@ -2,17 +2,15 @@
 //! checksums.
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
 use dfs_wire::{Refusal, v1};
 
 use crate::state::keys::{self, HOLDS_END};
-use crate::state::rows::{self, value_of};
-use crate::state::values::{ChunkValue, EntryValue};
+use crate::state::rows::value_of;
 use crate::state::walk::store_failed;
-use crate::state::{self, Extent, ExtentKey, Kept, extent_groups};
-use crate::view::{Keyspace, Read, STAMP_KEY, Snapshot, ViewError};
+use crate::state::{self, Extent, ExtentKey, Kept, NamedExtents, extent_groups};
+use crate::view::{Keyspace, Read, Snapshot, ViewError};
 
-/// The number of rows that are read at a time. Each row of a file has at most 64 extents.
+/// The number of rows of the block map that are read at a time.
 const ROWS: usize = 1024;
 
 /// A set of extents. A session numbers its extents in sequence, so 64 of them share an element.
@@ -108,7 +106,7 @@ impl Census {
             bytes: self.bytes_in.values().sum(),
             snapshot,
             left: self.needed,
-            next: Some((Keyspace::Head, Vec::new())),
+            named: NamedExtents::new(),
             found: Vec::new().into_iter(),
         }
     }
@@ -123,30 +121,17 @@ pub struct NeededExtents {
     pub bytes: u64,
     snapshot: Snapshot,
     left: ExtentSet,
-    /// The next row to read.
-    next: Option<(Keyspace, Vec<u8>)>,
+    named: NamedExtents,
     found: std::vec::IntoIter<v1::ExtentRef>,
 }
 
 impl NeededExtents {
-    fn read(&mut self, space: Keyspace, from: &[u8]) -> Result<(), ViewError> {
-        let mut found = Vec::new();
-        let mut next = (space == Keyspace::Head).then(|| (Keyspace::History, Vec::new()));
-        for (count, row) in self.snapshot.scan(space, from, STAMP_KEY).enumerate() {
-            let (key, row) = row?;
-            if count == ROWS {
-                next = Some((space, key.to_vec()));
-                break;
-            }
-            for extent in extents_in(space, &key, row)? {
-                if extent.extent.is_some_and(|id| self.left.remove(id)) {
-                    found.push(extent.as_stored());
-                }
-            }
-        }
+    fn read(&mut self) -> Result<(), ViewError> {
+        let mut found = self.named.next(&self.snapshot)?;
+        found.retain(|extent| extent.extent.is_some_and(|id| self.left.remove(id)));
+        let mut found = Vec::from_iter(found.iter().map(|extent| extent.as_stored()));
         extent_groups::add(&self.snapshot, &mut found)?;
         self.found = found.into_iter();
-        self.next = next.filter(|_| !self.left.0.is_empty());
         Ok(())
     }
 }
@@ -159,25 +144,13 @@ impl Iterator for NeededExtents {
             if let Some(extent) = self.found.next() {
                 return Some(Ok(extent));
             }
-            let (space, from) = self.next.take()?;
-            if let Err(error) = self.read(space, &from) {
+            if self.named.is_ended() || self.left.0.is_empty() {
+                return None;
+            }
+            if let Err(error) = self.read() {
+                self.left.0.clear();
                 return Some(Err(store_failed(error)));
             }
         }
     }
-}
-
-/// Returns the extents in a current or superseded row of the namespace.
-fn extents_in(space: Keyspace, key: &[u8], row: Bytes) -> Result<Vec<v1::ExtentRef>, ViewError> {
-    let (key, row) = match keys::split_history(key).filter(|_| space == Keyspace::History) {
-        Some((head, _)) => (head, rows::split_superseded(&row)?.1),
-        None => (key, row),
-    };
-    let value = rows::split(&row)?.value;
-    if keys::is_entry(key) || keys::is_own(key) {
-        // A directory's own row has no content.
-        let content = value_of::<EntryValue>(value)?.content;
-        return Ok(content.unwrap_or_default().extents);
-    }
-    Ok(value_of::<ChunkValue>(value)?.extents)
 }

@@ -5,6 +5,7 @@ use super::fetched_holds::with_holds;
 use super::holds::{ExtentKey, extent};
 use super::job_files::{FileName, JobFiles};
 use super::keys::{self, letter};
+use super::named_extents::NamedExtents;
 use super::rows::value_of;
 use super::sharing::{ContentKey, Sharing, Users};
 use super::values::CancelledValue;
@@ -12,6 +13,7 @@ use crate::slices::read_all;
 use crate::view::{Keyspace, Read, Snapshot, ViewError};
 use dfs_wire::v1;
 use dfs_wire::v1::redundancy::Rule;
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the conversions and merges in the order in which they began, each with the LSN of its record.
@@ -67,6 +69,8 @@ pub(crate) struct Found {
     pub(crate) kept_extents: u64,
     /// The search is over.
     pub(crate) is_last: bool,
+    /// The step has searched the history and the branches.
+    pub(crate) is_of_history: bool,
 }
 
 /// Goes through the files of a conversion. The current content counts. Extents that were first used after the
@@ -77,6 +81,10 @@ pub(crate) struct Search {
     pub(crate) begun: v1::ConversionBegun,
     files: JobFiles,
     sharing: Sharing,
+    /// Some current file has yet to get the redundancy, so the history must wait for a later search.
+    has_found_any: bool,
+    /// Follows the files, if the whole tree becomes safer.
+    history: Option<NamedExtents>,
 }
 
 impl Search {
@@ -86,19 +94,36 @@ impl Search {
             begun,
             files,
             sharing: Sharing::default(),
+            has_found_any: false,
+            history: None,
         }
     }
 
     /// Searches the next entries and extents.
     pub(crate) fn next(&mut self, read: &Snapshot) -> Result<Found, ViewError> {
-        let mut found = Found::default();
-        let mut judge = Judge {
-            read,
-            begun: &self.begun,
-            groups: ExtentGroups::new(read),
-            candidates: Vec::new(),
-            changes: BTreeMap::new(),
+        let mut found = match &mut self.history {
+            Some(history) => of_history(read, history, self.begun_lsn, &self.begun)?,
+            None => self.of_files(read)?,
         };
+        found.kept_extents = self.sharing.kept_extents();
+        self.has_found_any |= found.extents.iter().any(|it| it.lowered_for.is_none());
+        if found.is_last && !found.is_of_history && self.includes_history(read)? {
+            (self.history, found.is_last) = (Some(NamedExtents::new()), false);
+        }
+        Ok(found)
+    }
+
+    fn includes_history(&self, read: &Snapshot) -> Result<bool, ViewError> {
+        let begun = &self.begun;
+        let is_of_all = (begun.tree, begun.inode) == (0, super::ROOT_INODE)
+            && !begun.only_copies
+            && begun.modified_before_ns.is_none();
+        let gains = |group: &v1::Group| Change::of(group, begun) == Change::Safer;
+        Ok(is_of_all && !self.has_found_any && super::groups(read)?.iter().any(gains))
+    }
+
+    fn of_files(&mut self, read: &Snapshot) -> Result<Found, ViewError> {
+        let (mut found, mut judge) = (Found::default(), Judge::new(read, &self.begun));
         let tree = self.files.tree;
         let limit_ns = self.begun.modified_before_ns;
         let sharing = &mut self.sharing;
@@ -120,7 +145,6 @@ impl Search {
         for candidate in candidates {
             self.add(read, &users, candidate, &mut found)?;
         }
-        found.kept_extents = self.sharing.kept_extents();
         Ok(found)
     }
 
@@ -196,6 +220,34 @@ impl Search {
     }
 }
 
+/// Finds the next extents that become safer, and that any readable state needs.
+fn of_history(
+    read: &Snapshot,
+    named: &mut NamedExtents,
+    begun_lsn: u64,
+    begun: &v1::ConversionBegun,
+) -> Result<Found, ViewError> {
+    let (mut judge, mut safer) = (Judge::new(read, begun), BTreeMap::new());
+    for named in named.next(read)? {
+        if let Some((extent, Change::Safer)) = judge.judge(&named)? {
+            safer.insert(extent.id, extent);
+        }
+    }
+    let holds = &with_holds(read, safer.keys().copied());
+    let mut found = Found {
+        is_last: named.is_ended(),
+        is_of_history: true,
+        ..Found::default()
+    };
+    for (id, convertible) in safer {
+        if extent(holds, id)?.is_some_and(|it| it.is_needed && it.made <= begun_lsn) {
+            found.total_bytes += u64::from(convertible.length);
+            found.extents.push(convertible);
+        }
+    }
+    Ok(found)
+}
+
 /// An extent whose group has another redundancy than the wanted one.
 struct Candidate {
     file: ContentKey,
@@ -209,9 +261,27 @@ struct Candidate {
 enum Change {
     /// They stay in the group.
     Nothing,
-    /// They survive the loss of at least as many units as before.
+    /// They survive the loss of more units than before.
+    Safer,
     AsSafe,
     LessSafe,
+}
+
+impl Change {
+    fn of(group: &v1::Group, begun: &v1::ConversionBegun) -> Change {
+        let redundancy = group.redundancy;
+        let is_encoded = matches!(redundancy.and_then(|it| it.rule), Some(Rule::Rs(_)));
+        if redundancy == begun.redundancy || begun.only_copies && is_encoded {
+            return Change::Nothing;
+        }
+        // Groups of data formats below 4 name no redundancy. Each of their units has a copy.
+        let before = may_be_lost(redundancy).unwrap_or(group.unit_ids.len().saturating_sub(1));
+        match may_be_lost(begun.redundancy).unwrap_or(0).cmp(&before) {
+            Ordering::Greater => Change::Safer,
+            Ordering::Equal => Change::AsSafe,
+            Ordering::Less => Change::LessSafe,
+        }
+    }
 }
 
 /// Returns the number of units that may be lost. `None` if the rule is absent or unknown.
@@ -229,25 +299,47 @@ struct Judge<'a> {
     changes: BTreeMap<u64, Change>,
 }
 
-impl Judge<'_> {
+impl<'a> Judge<'a> {
+    fn new(read: &'a dyn Read, begun: &'a v1::ConversionBegun) -> Judge<'a> {
+        Judge {
+            read,
+            begun,
+            groups: ExtentGroups::new(read),
+            candidates: Vec::new(),
+            changes: BTreeMap::new(),
+        }
+    }
+
     fn add(
         &mut self,
         file: ContentKey,
         named: &v1::ExtentRef,
         found: &mut Found,
     ) -> Result<(), ViewError> {
+        let bytes = named.stored_share();
+        match self.judge(named)? {
+            None => {}
+            Some((_, Change::Nothing)) => {
+                found.done_bytes += bytes;
+                found.total_bytes += bytes;
+            }
+            Some((extent, change)) => self.candidates.push(Candidate {
+                file,
+                extent,
+                change,
+                bytes,
+            }),
+        }
+        Ok(())
+    }
+
+    /// Returns `None` for a hole.
+    fn judge(&mut self, named: &v1::ExtentRef) -> Result<Option<(Convertible, Change)>, ViewError> {
         let Some(id) = named.extent else {
-            return Ok(()); // a hole
+            return Ok(None);
         };
         let id = (id.session, id.counter);
         let group = self.groups.get(id)?.map_or(named.group, |at| at.group);
-        let bytes = named.stored_share();
-        let change = self.change(group)?;
-        if change == Change::Nothing {
-            found.done_bytes += bytes;
-            found.total_bytes += bytes;
-            return Ok(());
-        }
         let extent = Convertible {
             id,
             group,
@@ -255,13 +347,7 @@ impl Judge<'_> {
             crc32c: named.crc32c,
             lowered_for: None,
         };
-        self.candidates.push(Candidate {
-            file,
-            extent,
-            change,
-            bytes,
-        });
-        Ok(())
+        Ok(Some((extent, self.change(group)?)))
     }
 
     fn change(&mut self, group: u64) -> Result<Change, ViewError> {
@@ -269,17 +355,7 @@ impl Judge<'_> {
             return Ok(*change);
         }
         let row = super::group(self.read, group)?.unwrap_or_default();
-        let redundancy = row.redundancy;
-        let is_encoded = matches!(redundancy.and_then(|it| it.rule), Some(Rule::Rs(_)));
-        let fits = redundancy == self.begun.redundancy || self.begun.only_copies && is_encoded;
-        // Groups of data formats below 4 name no redundancy. Each of their units has a copy.
-        let before = may_be_lost(redundancy).unwrap_or(row.unit_ids.len().saturating_sub(1));
-        let after = may_be_lost(self.begun.redundancy).unwrap_or(0);
-        let change = match (fits, after < before) {
-            (true, _) => Change::Nothing,
-            (false, false) => Change::AsSafe,
-            (false, true) => Change::LessSafe,
-        };
+        let change = Change::of(&row, self.begun);
         self.changes.insert(group, change);
         Ok(change)
     }

@@ -9,6 +9,7 @@ mod holds;
 mod job_files;
 mod kept;
 mod left_behind;
+mod named_extents;
 mod settings;
 mod sharing;
 mod short_extents;
@@ -60,6 +61,7 @@ pub(crate) use holds::{
 pub(crate) use job_files::JobFiles;
 pub(crate) use kept::{Kept, LogKept, history_off, is_readable, log_kept_from, retention_lsn};
 pub(crate) use left_behind::{LEFT_BEHIND, awaits_freezing, has_place, left_behind};
+pub(crate) use named_extents::NamedExtents;
 pub use settings::settings;
 pub(crate) use settings::{
     EXPIRY, expiry_us, made_with, safe_mode_left_lsn, setting_key, settings_lsn,

@@ -12,12 +12,14 @@ use serde_json::json;
 use std::ffi::OsString;
 
 const HELP: &str = "The cluster copies the files in the background, and deletes the old copies afterwards. Readers and writers do not \
-     notice it. Earlier versions get the same redundancy as far as they share their bytes with the file. Files of up to 16 KiB \
+     notice it. Earlier versions get the same redundancy as far as they share their bytes with the file. For /, all \
+     earlier versions, snapshots and branches get it too, if it survives more lost units than theirs. Files of up to 16 KiB \
      are stored in the log, and stay there.\n\nA copy made with `dfsctl cp` shares its bytes with the original. If the new policy \
      survives fewer lost units, bytes that a file outside ADDRESS uses keep their redundancy. Files below a removed directory \
      count until the retention has passed. --wait and `dfsctl job watch job/convert-LSN` say how many extents were kept. To give \
      a copy its own bytes, get it, and put it again with --skip never. Any other policy applies to all files that share the \
-     bytes.\n\nA file that is renamed again and again meanwhile can also keep its redundancy; run the command again for it.\n\n\
+     bytes.\n\nA file that is renamed again and again meanwhile can also keep its redundancy; run the command again for it. So \
+     do damaged bytes of earlier versions.\n\n\
      dfsctl job list shows the conversion as job/convert-LSN. New files are not affected: dfsctl ec set chooses how they are stored.\n\n\
      Examples:\n  dfsctl setrep replicated-2 /demo/a.txt\n  dfsctl setrep rs-6-3 /archive\n  dfsctl setrep --older-than 30d rs-6-3 /archive\n  dfsctl setrep --wait 1 /demo";
 

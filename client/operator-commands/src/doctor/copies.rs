@@ -9,6 +9,7 @@ use dfs_wire::v1::redundancy::Rule;
 
 /// The usual number of copies.
 const COPIES: usize = 3;
+const ONCE: Option<Rule> = Some(Rule::Replicated(1));
 
 /// Returns only warnings.
 pub(crate) fn findings(status: &Status) -> Vec<Finding> {
@@ -30,11 +31,38 @@ pub(crate) fn findings(status: &Status) -> Vec<Finding> {
     });
     let files = are_files_stored_once(status).then(|| {
         let act = format!(
-            "dfsctl config set replication {COPIES}; for existing files: dfsctl setrep {COPIES} PATH"
+            "dfsctl config set replication {COPIES}; for existing files and their history: dfsctl setrep {COPIES} /"
         );
         warning("new files are", act)
     });
-    log.into_iter().chain(files).collect()
+    let earlier = only_holder(status).map(|(unit, policy)| {
+        let act = format!(
+            "unless you have chosen that: dfsctl setrep {policy} /; if the warning stays, run dfsctl log snapshot twice"
+        );
+        warning(&format!("some files, snapshots or earlier versions on unit/{unit} are"), act)
+    });
+    log.into_iter().chain(files.or(earlier)).collect()
+}
+
+/// Returns a unit that has the only copy of extents by the rule of their group, and the redundancy of new files.
+fn only_holder(status: &Status) -> Option<(u64, String)> {
+    let primary = primary(status)?;
+    let is_single = |it: &&v1::Group| it.redundancy.is_some_and(|it| it.rule == ONCE);
+    let single = primary
+        .groups
+        .iter()
+        .filter(is_single)
+        .flat_map(|it| &it.unit_ids);
+    let mut units = status.units.iter().map(|(unit, _)| unit);
+    let unit =
+        units.find(|it| it.last_copy_extents > 0 && single.clone().any(|id| *id == it.unit_id))?;
+    Some((unit.unit_id, primary.settings.as_ref()?.redundancy?.name()))
+}
+
+fn primary(status: &Status) -> Option<&v1::MaterializerStatusAnswer> {
+    let answers = status.materializers.iter();
+    let mut answers = answers.filter_map(|(_, answer)| answer.as_ref().ok());
+    answers.find(|answer| answer.is_primary())
 }
 
 fn is_log_stored_once(sequencer: &v1::SequencerStatusAnswer) -> bool {
@@ -43,9 +71,5 @@ fn is_log_stored_once(sequencer: &v1::SequencerStatusAnswer) -> bool {
 }
 
 fn are_files_stored_once(status: &Status) -> bool {
-    let answers = status.materializers.iter();
-    let mut answers = answers.filter_map(|(_, answer)| answer.as_ref().ok());
-    let primary = answers.find(|answer| answer.is_primary());
-    let rule = primary.and_then(|primary| primary.settings.as_ref()?.redundancy?.rule);
-    rule == Some(Rule::Replicated(1))
+    primary(status).and_then(|primary| primary.settings.as_ref()?.redundancy?.rule) == ONCE
 }

@@ -167,7 +167,8 @@ fn three_units_keep_everything_three_times() {
 fn a_system_that_gets_three_units_later_can_keep_three_copies() {
     let system = System::up();
     system.write("f", vec![7; 100_000]);
-    system.steps("put f /f; dev down; dev up --port 0 --units 3");
+    system.write("g", vec![8; 100_000]);
+    system.steps("put f /f; snapshot create / old; put g /f; dev down; dev up --port 0 --units 3");
     until("were new records stored three times", || {
         let status = system.json_with_any_code("status");
         let stripes = status["stripes"].as_array()?.iter();
@@ -177,8 +178,14 @@ fn a_system_that_gets_three_units_later_can_keep_three_copies() {
     let doctor = || String::from_utf8(system.run(["doctor"]).stdout).expect("text");
     let warns = |said: &String| said.contains("new files are stored once");
     let said = until("did doctor warn", || Some(doctor()).filter(warns));
-    assert!(said.contains("dfsctl setrep 3 PATH"), "{said}");
-    system.steps("config set replication 3; setrep 3 /f");
+    assert!(said.contains("dfsctl setrep 3 /"), "{said}");
+    system.steps("config set replication 3");
+    let advises = |said: &String| said.contains("dfsctl setrep replicated-3 /");
+    until("did doctor name the old files", || {
+        Some(doctor()).filter(advises)
+    });
+    system.steps("setrep --wait replicated-3 /");
+    // The warning also counts the bytes of the snapshot.
     until("did the warning end", || {
         (!doctor().contains("stored once")).then_some(())
     });

@@ -323,3 +323,21 @@ fn older_builds_and_impossible_policies_are_respected() {
     };
     assert_eq!(refused(Rule::Replicated(0)), Code::Invalid);
 }
+
+#[test]
+fn a_conversion_of_the_root_goes_on_with_earlier_versions_that_become_safer() {
+    for (at, rule, of_history) in [
+        ("", Rule::Replicated(5), vec![2, 3]),
+        ("d", Rule::Replicated(5), vec![]),
+        ("", Rule::Replicated(1), vec![]),
+    ] {
+        let mut alone = Alone::in_format(FORMAT);
+        alone.act(make("d")).unwrap();
+        file(&mut alone, "d/a", 2..4);
+        file(&mut alone, "d/a", 0..2);
+        alone.act(convert(at, rule)).unwrap();
+        assert!(counters(&search(&alone)).iter().all(|it| *it < 2));
+        move_to(&mut alone, rule, 2);
+        assert_eq!(counters(&search(&alone)), of_history, "/{at} {rule:?}");
+    }
+}
