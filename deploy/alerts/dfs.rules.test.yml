@@ -271,6 +271,8 @@ tests:
         values: '1x40'
       - series: 'dfs_materializer_role{node="4",role="primary"}'
         values: '1x10 0x30'
+      - series: 'up{job="dfs",instance="a"}'
+        values: '1x40'
     alert_rule_test:
       - {eval_time: 0m, alertname: DfsErrorBudgetBurn, exp_alerts: []}
       - eval_time: 20m
@@ -492,3 +494,45 @@ tests:
               summary: 'key files of node 2 are lost or damaged: do not stop it'
               runbook: deploy/runbook/DfsKeysAtRisk.md
       - {eval_time: 2m, alertname: DfsKeysAtRisk, exp_alerts: []}
+  # A healthy mirror with a reader of the feed, whose first scrape comes late.
+  - interval: 1m
+    input_series:
+      - series: 'up{job="dfs",instance="a"}'
+        values: '_x2 1x20'
+      - series: 'dfs_sequencer_role{voter="1",role="leader"}'
+        values: '_x3 1x20'
+      - series: 'dfs_mirror_active{node="4"}'
+        values: '_x3 1x20'
+      - series: 'dfs_materializer_request_seconds_bucket{node="4",kind="feed",le="1"}'
+        values: '0x20'
+      - series: 'dfs_materializer_request_seconds_bucket{node="4",kind="feed",le="5"}'
+        values: '0+60x20'
+      - series: 'dfs_materializer_request_seconds_bucket{node="4",kind="feed",le="+Inf"}'
+        values: '0+60x20'
+    alert_rule_test:
+      - {eval_time: 5m, alertname: DfsErrorBudgetBurn, exp_alerts: []}
+      - {eval_time: 15m, alertname: DfsErrorBudgetBurn, exp_alerts: []}
+      - {eval_time: 15m, alertname: DfsLatencyHigh, exp_alerts: []}
+  - interval: 1m
+    input_series:
+      - series: 'dfs_mirror_without_state{node="4"}'
+        values: '1x10 0x10'
+      - series: 'dfs_materializer_slices_away{node="5"}'
+        values: '2x10 0x10'
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: DfsMirrorBehind
+        exp_alerts:
+          - exp_labels: {severity: "critical"}
+            exp_annotations:
+              summary: 'a mirror fails, or is more than 5 minutes behind its source'
+              runbook: deploy/runbook/DfsMirrorBehind.md
+      - eval_time: 8m
+        alertname: DfsSlicesAway
+        exp_alerts:
+          - exp_labels: {severity: "critical"}
+            exp_annotations:
+              summary: 'all materializers of some slices are away: their files cannot be read'
+              runbook: deploy/runbook/DfsSlicesAway.md
+      - {eval_time: 15m, alertname: DfsMirrorBehind, exp_alerts: []}
+      - {eval_time: 15m, alertname: DfsSlicesAway, exp_alerts: []}

@@ -4,9 +4,10 @@
 groups:
   - name: dfs-shared
     rules:
-      # 1 if there is a leading sequencer and a primary materializer, otherwise 0.
+      # 1 if there is a leading sequencer and a primary materializer, otherwise 0. A mirror has no primary. Absent until all
+      # targets were scraped once, or each start of Prometheus would count as an outage.
       - record: dfs:serving:bool
-        expr: ((sum(dfs_sequencer_role{role="leader"}) or vector(0)) >= bool 1) * ((sum(dfs_materializer_role{role="primary"}) or vector(0)) >= bool 1)
+        expr: ((sum(dfs_sequencer_role{role="leader"}) or vector(0)) >= bool 1) * ((max(dfs_mirror_active) > 0 or sum(dfs_materializer_role{role="primary"}) or vector(0)) >= bool 1) and on() max(count_over_time(up{job="dfs"}[5m])) > 1
       # The share of requests to materializers that did not fail because of the cluster; 1 if there were no requests.
       - record: dfs:requests_good:ratio_rate5m
         expr: 1 - ((sum(rate(dfs_materializer_requests_total{outcome=~"unavailable|timed_out|lost|corrupt|log_went_back|other"}[5m])) or vector(0)) / ((sum(rate(dfs_materializer_requests_total[5m])) or vector(0)) > 0) or vector(0))
@@ -56,7 +57,7 @@ groups:
           summary: 'many requests fail: the error budget of a month is used up in two days'
           runbook: deploy/runbook/DfsErrorBudgetBurn.md
       - alert: DfsLatencyHigh
-        expr: histogram_quantile(0.99, sum by (le) (rate(dfs_materializer_request_seconds_bucket{kind!~"open_session|keep_session|digest|take_snapshot"}[5m]))) > 1
+        expr: histogram_quantile(0.99, sum by (le) (rate(dfs_materializer_request_seconds_bucket{kind!~"open_session|keep_session|digest|take_snapshot|feed"}[5m]))) > 1
         for: 2m
         labels:
           severity: warning
@@ -210,7 +211,7 @@ groups:
           summary: 'disks are filling, and {{ $labels.pin }} keeps {{ $value | humanize1024 }}B of old files'
           runbook: deploy/runbook/DfsSnapshotsFillDisks.md
       - alert: DfsMirrorBehind
-        expr: max(dfs_mirror_lag_seconds) > 300 or max(dfs_mirror_failing) > 0
+        expr: max(dfs_mirror_lag_seconds) > 300 or max(dfs_mirror_failing) > 0 or min(dfs_mirror_without_state) > 0
         for: 5m
         labels:
           severity: critical
@@ -304,6 +305,14 @@ groups:
         annotations:
           summary: 'materializer {{ $labels.node }} is far behind the log'
           runbook: deploy/runbook/DfsReplicaLag.md
+      - alert: DfsSlicesAway
+        expr: max(dfs_materializer_slices_away) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'all materializers of some slices are away: their files cannot be read'
+          runbook: deploy/runbook/DfsSlicesAway.md
       - alert: DfsSlicesMissing
         expr: max by (node) (dfs_materializer_slices_missing) > 0 or max by (node) (dfs_materializer_buckets_missing) > 0
         for: 30m

@@ -86,10 +86,13 @@ fn row(role: &Role, id: &str, before: &Book, now: &Book, seconds: f64) -> Row {
         let (was, is) = (before.sum(name, labels), now.sum(name, labels));
         (if is < was { is } else { is - was }) / seconds
     };
-    let spread = |name: &str| {
-        now.histogram(name, &own)
-            .less(&before.histogram(name, &own))
+    let spread = |name: &str, labels: &[(&str, &str)]| {
+        now.histogram(name, labels)
+            .less(&before.histogram(name, labels))
     };
+    // A request for the feed waits until something changes.
+    let times = format!("dfs_{word}_request_seconds");
+    let times = spread(&times, &own).less(&spread(&times, &[own[0], ("kind", "feed")]));
     let total = format!("dfs_{word}_requests_total");
     let mut kinds = Vec::new();
     for kind in now.values_of(&total, "kind") {
@@ -108,8 +111,8 @@ fn row(role: &Role, id: &str, before: &Book, now: &Book, seconds: f64) -> Row {
         kinds,
         refused: (requests - grown(&total, &[own[0], ("outcome", "ok")])).max(0.0),
         bytes: (!role.bytes.is_empty()).then(|| bytes.sum()),
-        p99: spread(&format!("dfs_{word}_request_seconds")).quantile(0.99),
-        fsync: spread(role.fsync).mean(),
+        p99: times.quantile(0.99),
+        fsync: spread(role.fsync, &own).mean(),
         queue: fullest(now, role, id),
         lag: (role.name == RoleName::Unit).then(|| now.sum("dfs_unit_records_behind", &own)),
         memory: now.one("dfs_node_resident_bytes", &[]),

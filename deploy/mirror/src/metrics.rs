@@ -7,6 +7,7 @@ use dfs_wire::v1;
 pub const METRICS: &[Metric] = &[
     Metric::of("dfs_mirror_active", Gauge, &["node"], "1 if the cluster mirrors another one. Otherwise this and the other metrics here are 0."),
     Metric::of("dfs_mirror_failing", Gauge, &["node"], "1 if this materializer cannot reach the source, copy from it, or fold the journal."),
+    Metric::of("dfs_mirror_without_state", Gauge, &["node"], "1 if this materializer has no state to read: before the first copy, and while it loads after a restart."),
     Metric::of("dfs_mirror_lag_records", Gauge, &["node"], "Records that the source is known to have, and that cannot be read here yet."),
     Metric::of("dfs_mirror_lag_seconds", Gauge, &["node"], "The state has everything that the source had acknowledged this long ago; 0 before the first copy."),
     Metric::of("dfs_mirror_lost_extents", Gauge, &["node"], "Extents that were lost before they could be copied."),
@@ -17,6 +18,8 @@ pub const METRICS: &[Metric] = &[
 pub fn samples(node_id: u64, report: Option<v1::MirrorReport>) -> Vec<Sample> {
     let mut samples = Samples::of("node", node_id);
     samples.level("dfs_mirror_active", u64::from(report.is_some()));
+    let is_empty = report.as_ref().is_some_and(|it| it.lsn == 0);
+    samples.level("dfs_mirror_without_state", u64::from(is_empty));
     let report = report.unwrap_or_default();
     samples.level("dfs_mirror_failing", u64::from(!report.trouble.is_empty()));
     samples.level("dfs_mirror_lag_records", report.lag_records());

@@ -354,6 +354,7 @@ pub const METRICS: &[Metric] = &[
     Metric::of("dfs_materializer_leased_reads_total", Counter, NODE, "Reads that were answered under a lease, without asking the sequencer."),
     Metric::of("dfs_materializer_slices", Gauge, NODE, "Slices that this materializer is to store; 0 in a cluster without slices."),
     Metric::of("dfs_materializer_slices_missing", Gauge, NODE, "Slices that this materializer is to store, and does not have completely."),
+    Metric::of("dfs_materializer_slices_away", Gauge, NODE, "Slices of the cluster whose materializers are all away."),
     Metric::of("dfs_materializer_slice_bytes_copied_total", Counter, NODE, "Bytes of entries and of their versions that this materializer has copied into its store to gain slices."),
     Metric::of("dfs_materializer_buckets", Gauge, NODE, "Buckets of the block map that this materializer is to store; 0 if it was never divided."),
     Metric::of("dfs_materializer_buckets_missing", Gauge, NODE, "Buckets of the block map that this materializer is to store, and does not have."),
@@ -491,7 +492,34 @@ fn count_share(report: Option<&v1::SliceReport>, node_id: u64) -> (u64, u64) {
     (assigned, missing)
 }
 
-fn describe_slices(status: &v1::MaterializerStatusAnswer, samples: &mut Samples) {
+/// Counts the slices whose nodes are all away.
+fn count_away(report: &v1::SliceReport, members: &v1::Members) -> u64 {
+    let is_gone = |id: &u64| {
+        members
+            .members
+            .iter()
+            .any(|it| it.node_id == *id && it.gone)
+    };
+    let slices = report
+        .map
+        .iter()
+        .filter(|map| map.copies > 0)
+        .flat_map(|map| &map.slices);
+    slices
+        .filter(|slice| slice.node_ids.iter().all(is_gone))
+        .count() as u64
+}
+
+fn describe_slices(
+    status: &v1::MaterializerStatusAnswer,
+    members: &v1::Members,
+    samples: &mut Samples,
+) {
+    let away = status
+        .slices
+        .as_deref()
+        .map_or(0, |it| count_away(it, members));
+    samples.level("dfs_materializer_slices_away", away);
     let (assigned, missing) = count_share(status.slices.as_deref(), status.node_id);
     samples.level("dfs_materializer_slices", assigned);
     samples.level("dfs_materializer_slices_missing", missing);
@@ -501,10 +529,14 @@ fn describe_slices(status: &v1::MaterializerStatusAnswer, samples: &mut Samples)
 }
 
 /// Adds the figures of a status.
-pub(crate) fn describe(status: &v1::MaterializerStatusAnswer, samples: &mut Samples) {
+pub(crate) fn describe(
+    status: &v1::MaterializerStatusAnswer,
+    members: &v1::Members,
+    samples: &mut Samples,
+) {
     describe_jobs(status, samples);
     describe_shards(status, samples);
-    describe_slices(status, samples);
+    describe_slices(status, members, samples);
     describe_pins(&status.pins, samples);
     describe_filling(&status.filling_pins, samples);
     describe_streams(&status.streams, samples);
@@ -581,11 +613,32 @@ mod tests {
                 ..v1::MaterializerStatusAnswer::default()
             };
             let mut samples = Samples::of("node", 1);
-            describe(&status, &mut samples);
+            describe(&status, &v1::Members::default(), &mut samples);
             let name = "dfs_materializer_streams_failing";
             let found = samples.all.iter().find(|it| it.name == name);
             let figure = &found.expect("the metric").figure;
             assert!(matches!(figure, Figure::Level(it) if *it == failing));
         }
+    }
+
+    #[test]
+    fn a_slice_is_away_if_all_its_nodes_are() {
+        let slice = |node_ids: [u64; 2]| v1::Slice {
+            node_ids: node_ids.into(),
+            ..v1::Slice::default()
+        };
+        let mut report = v1::SliceReport::default();
+        let map = report.map.get_or_insert_default();
+        (map.copies, map.slices) = (2, [[1, 2], [2, 3], [3, 1]].map(slice).into());
+        let member = |node_id| v1::Member {
+            node_id,
+            gone: node_id < 3,
+            ..v1::Member::default()
+        };
+        let members = v1::Members {
+            members: [1, 2, 3].map(member).into(),
+            ..v1::Members::default()
+        };
+        assert_eq!(super::count_away(&report, &members), 1);
     }
 }

@@ -101,7 +101,7 @@ impl RoleHub {
         self.metrics.sample(&mut samples);
         self.queues(&mut samples);
         if let Some(status) = report {
-            metrics::describe(&status, &mut samples);
+            metrics::describe(&status, &self.members(), &mut samples);
         }
         samples.all
     }
