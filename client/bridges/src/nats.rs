@@ -11,7 +11,7 @@ use dfs_cli::options::local_path;
 use dfs_cli::{Call, Failure, Outcome};
 use dfs_env::Env;
 use std::error::Error;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -58,7 +58,7 @@ struct Nats<'a> {
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let servers = args.url.split(',').map(parse_server);
     let servers = servers.collect::<Outcome<Vec<_>>>()?;
-    let secret = secret::read(args.secret_file.as_deref(), SECRET_VARIABLE)?;
+    let secret = secret::read(call, args.secret_file.as_deref(), SECRET_VARIABLE)?;
     if args.nats_user.is_some() && secret.is_none() {
         let advice = format!("Give --secret-file, or set {SECRET_VARIABLE}");
         return Err(refused("--nats-user needs a password", &advice));
@@ -66,7 +66,7 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     // They are read again for each connection, so that they can be renewed.
     let files = [&args.ca_file, &args.cert_file, &args.key_file];
     for file in files.into_iter().flatten() {
-        secret::read_file(file)?;
+        check_pem(call, file)?;
     }
     let nats = Nats {
         env: call.env.clone(),
@@ -78,6 +78,24 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         server_error: Arc::default(),
     };
     Box::pin(relay::run(call, &args.source, nats)).await
+}
+
+/// The client of NATS reads the file itself, and skips a part that follows a byte order mark or is in UTF-16.
+fn check_pem(call: &Call, file: &Path) -> Outcome {
+    let parts = |text: &[u8]| {
+        let lines = text.split(|byte| b"\r\n".contains(byte));
+        lines
+            .filter(|line| line.starts_with(b"-----BEGIN "))
+            .count()
+    };
+    let meant = parts(&secret::read_file(file)?);
+    if std::fs::read(file).is_ok_and(|stored| parts(&stored) < meant) {
+        call.messages.warning(&format!(
+            "warning: {} is not read completely because of its encoding\n  do: save it as UTF-8 without a byte order mark",
+            file.display()
+        ));
+    }
+    Ok(())
 }
 
 fn refused(why: &str, advice: &str) -> Failure {

@@ -34,7 +34,7 @@ struct Webhook {
 
 pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     let url = parse_url(&args.url)?;
-    let secret = secret::read(args.secret_file.as_deref(), "DFSCTL_WEBHOOK_SECRET")?;
+    let secret = secret::read(call, args.secret_file.as_deref(), "DFSCTL_WEBHOOK_SECRET")?;
     let mut builder = Client::builder()
         .redirect(Policy::none())
         .timeout(call.options.timeout())

@@ -85,6 +85,11 @@ impl Address {
         }
         bytes
     }
+
+    /// Returns the address as a word of a command that a person can paste into a shell.
+    pub fn for_shell(&self) -> String {
+        crate::quote::for_shell(&self.to_bytes())
+    }
 }
 
 impl fmt::Display for Address {

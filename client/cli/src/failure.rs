@@ -124,10 +124,14 @@ impl Failure {
         self.exit == Exit::Denied && !self.is_of_sign_in
     }
 
-    /// Returns whether further arguments should not be tried. A cluster that was unusable from the start fails at once,
-    /// but one that refuses the credentials later delays each answer.
+    /// Returns whether further arguments should not be tried.
     pub fn ends_command(&self) -> bool {
-        self.silent || self.is_of_sign_in && self.unusable.is_none()
+        self.silent || self.have_credentials_ended()
+    }
+
+    /// A cluster that was unusable from the start fails at once, but one that refuses the credentials later delays each answer.
+    pub fn have_credentials_ended(&self) -> bool {
+        self.is_of_sign_in && self.unusable.is_none()
     }
 
     pub(crate) fn due_to(self, unusable: Unusable) -> Failure {

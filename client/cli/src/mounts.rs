@@ -113,7 +113,7 @@ pub async fn ask(call: &Call, directory: &Path, request: Request, what: &str) ->
         let why = format!("its keeper does not answer: {error}");
         let advice = format!(
             "If programs get ENOTCONN, run dfsctl umount {}, and mount it again",
-            directory.display()
+            crate::quote::path_for_shell(directory)
         );
         Failure::new(Exit::Unavailable, what, why, advice)
     })

@@ -1,5 +1,6 @@
 //! Makes names safe for a terminal: bytes that are not text are written as `\xNN`.
 use std::fmt::Write;
+use std::path::Path;
 
 /// Escapes control characters, backslashes and bytes that are not UTF-8. Other text is unchanged.
 pub fn shown(bytes: &[u8]) -> String {
@@ -50,6 +51,11 @@ pub fn for_shell(word: &[u8]) -> String {
             format!("$'{}'", bytes.collect::<String>())
         }
     }
+}
+
+/// Quotes a local path for a shell.
+pub fn path_for_shell(path: &Path) -> String {
+    for_shell(path.as_os_str().as_encoded_bytes())
 }
 
 /// Returns true if a terminal, or a program that reads lines, would misinterpret a part of the bytes.

@@ -11,9 +11,17 @@ pub fn name(rack: &str) -> String {
     }
 }
 
-/// Returns a warning if no choice of these units lets files with this redundancy survive the loss of any one rack.
-/// A cluster with a single rack gets none.
+/// What helps against a [`risk`].
+pub const ADVICE: &str = "add log units in other racks, or choose another redundancy";
+
+/// Returns the [`risk`] with its advice.
 pub fn warning(units: &[v1::UnitRef], rule: &v1::Redundancy) -> Option<String> {
+    risk(units, rule).map(|risk| format!("warning: {risk}; {ADVICE}"))
+}
+
+/// Says if no choice of these units lets files with this redundancy survive the loss of any one rack. A cluster with a
+/// single rack has no such choice to make.
+pub fn risk(units: &[v1::UnitRef], rule: &v1::Redundancy) -> Option<String> {
     let needs = rule.needs().ok()?;
     let spare = needs.units - needs.to_read;
     let mut racks = BTreeMap::<&str, u32>::new();
@@ -30,8 +38,7 @@ pub fn warning(units: &[v1::UnitRef], rule: &v1::Redundancy) -> Option<String> {
     }
     let lost = name(largest);
     Some(format!(
-        "warning: files with {} may not survive the loss of {lost}: at most {spare} of their {} log units may be in one \
-         rack. Add log units in other racks, or choose another redundancy",
+        "files with {} may not survive the loss of {lost}: at most {spare} of their {} log units may be in one rack",
         rule.name(),
         needs.units,
     ))

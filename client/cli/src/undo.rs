@@ -8,7 +8,6 @@ use crate::moment::Moment;
 use crate::operations::Recorded;
 use crate::options::GlobalOptions;
 use crate::place::ResolvedAddress;
-use crate::quote;
 use dfs_fs::{Entry, Seen, When};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -211,11 +210,13 @@ fn command(step: &Step, dfsctl: &str) -> String {
         moment: Some(Moment::Lsn(step.lsn)),
         ..step.at.clone()
     };
-    let word = |address: &Address| quote::for_shell(&address.to_bytes());
-    let at = word(&step.at);
-    let sync = format!("{dfsctl} sync --delete --xattrs {} {at}", word(&before));
+    let at = step.at.for_shell();
+    let sync = format!(
+        "{dfsctl} sync --delete --xattrs {} {at}",
+        before.for_shell()
+    );
     match &step.moved_from {
-        Some(from) => format!("{dfsctl} mv --literal {at} {} && {sync}", word(from)),
+        Some(from) => format!("{dfsctl} mv --literal {at} {} && {sync}", from.for_shell()),
         None => sync,
     }
 }

@@ -1,12 +1,12 @@
 //! Reads text files that people edit, such as configurations and lists of commands, in the encodings that editors and
 //! shells use.
 //!
-//! A byte order mark is removed. UTF-16 (the output of `>` in PowerShell) is converted to UTF-8. `\r
-//! ` and a lone `\r` become `
-//! `.
+//! A byte order mark is removed. UTF-16 (the output of `>` in PowerShell) is converted to UTF-8. `\r\n` and a lone `\r`
+//! become `\n`.
 
 use std::fmt;
 use std::io::{self, Read};
+use std::path::Path;
 
 /// The number of bytes read at once. Files that people type are rarely longer.
 const PIECE_BYTES: usize = 8 << 10;
@@ -209,6 +209,24 @@ pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
         Ok(_) => Ok(text),
         Err(error) => Err(NotText::after(&text, error.to_string())),
     }
+}
+
+/// Reads a whole file. Bytes that are not UTF-8 stay, because they may be in a comment. No error shows a part of the file.
+///
+/// # Errors
+/// Those of the operating system, and `InvalidData` for broken UTF-16.
+pub fn read(file: &Path) -> io::Result<Vec<u8>> {
+    let mut text = Vec::new();
+    TextReader::new(std::fs::File::open(file)?).read_to_end(&mut text)?;
+    Ok(text)
+}
+
+/// Does the same as [`read`], and replaces bytes that are not UTF-8 by U+FFFD.
+///
+/// # Errors
+/// Those of [`read`].
+pub fn read_lossy(file: &Path) -> io::Result<String> {
+    read(file).map(String::from_utf8_lossy_owned)
 }
 
 /// Describes the first byte that is not UTF-8; `None` if all bytes are.

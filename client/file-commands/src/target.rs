@@ -67,7 +67,10 @@ pub(crate) async fn refuse_missing(target: &ResolvedAddress) -> Outcome {
         return Ok(());
     }
     let typed = &target.typed;
-    let advice = format!("Nothing was done; create it first: dfsctl mkdir -p {typed}");
+    let advice = format!(
+        "Nothing was done; create it first: dfsctl mkdir -p {}",
+        typed.for_shell()
+    );
     let what = format!("cannot copy several into {typed}");
     let why = "there is no such directory";
     Err(Failure::new(Exit::NotFound, what, why, advice))
@@ -185,7 +188,8 @@ pub(crate) async fn refused(
     match refusal.code() {
         Code::NotFound => match missing_above(from, to).await {
             Some(above) => refusal.advice(format!(
-                "Create the directory first: dfsctl mkdir -p {above}"
+                "Create the directory first: dfsctl mkdir -p {}",
+                above.for_shell()
             )),
             None => refusal,
         },

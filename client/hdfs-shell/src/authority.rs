@@ -96,7 +96,7 @@ pub(super) async fn refuse_two_clusters(call: &Call, from: &Path, to: &Path) -> 
     if id_of(call, from).await? == id_of(call, to).await? {
         return Ok(());
     }
-    let [source, target] = [one, other].map(|place| quote::for_shell(&place.typed.to_bytes()));
+    let [source, target] = [one, other].map(|place| place.typed.for_shell());
     let why = format!(
         "`{}': in another cluster than `{}': use dfsctl sync {source} {target}",
         from.shown, to.shown

@@ -96,7 +96,7 @@ struct Complaint {
     usage: bool,
     /// There is no such file.
     absent: bool,
-    /// The credentials have ended. See [`Failure::ends_command`].
+    /// The credentials have ended. See [`Failure::have_credentials_ended`].
     ends_command: bool,
     /// As in [`Failure`].
     unusable: Option<Box<Unusable>>,
@@ -149,7 +149,7 @@ impl From<Failure> for Complaint {
             false => format!("{}: {}", failure.what, failure.why),
         };
         Complaint {
-            ends_command: failure.ends_command() && !failure.silent,
+            ends_command: failure.have_credentials_ended(),
             unusable: failure.unusable,
             ..Complaint::of(line)
         }

@@ -2,7 +2,6 @@
 
 use std::cell::RefCell;
 use std::convert::Infallible;
-use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::time::Duration;
 
@@ -74,7 +73,7 @@ async fn cause_of(call: &Call, mount: &Mount, directory: &Path) -> Option<Stop> 
     // The cluster may be healthy, but older than the mount remembers it.
     let before = mount.fs.older_answers();
     mount.env.sleep(REPORT_EVERY).await;
-    let directory = quote::shown(directory.as_os_str().as_bytes());
+    let directory = quote::path_for_shell(directory);
     (mount.fs.older_answers() > before).then(|| Stop {
         what: "it answers with an older state than this mount has seen".into(),
         act: format!(

@@ -1,7 +1,8 @@
 //! Judges the figures of members for `dfsctl doctor`. Each finding says what was seen and what to do. Pure.
 //!
 //! - `members.rs`: each process and its roles; `cluster.rs`: the whole cluster; `clocks.rs`: wrong clocks;
-//!   `certificates.rs`: certificates that end soon; `encryption.rs`: missing keys; `local.rs`: this machine
+//!   `certificates.rs`: certificates that end soon; `encryption.rs`: missing keys; `local.rs`: this machine;
+//!   `copies.rs`, `racks.rs`: data that a single loss could take away
 pub(crate) mod certificates;
 mod clocks;
 mod cluster;
@@ -9,6 +10,7 @@ pub(crate) mod copies;
 pub(crate) mod encryption;
 pub(crate) mod local;
 mod members;
+mod racks;
 
 use crate::status::Seen;
 use crate::status::problems::disks::is_full;
@@ -108,6 +110,7 @@ pub(crate) fn examine(
     findings.extend(health);
     findings.extend(cluster::findings(seen, answers, own_version));
     findings.extend(copies::findings(&seen.status));
+    findings.extend(racks::findings(seen));
     for answer in answers {
         findings.extend(members::findings(answer, more_space(seen)));
     }

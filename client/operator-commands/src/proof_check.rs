@@ -7,11 +7,12 @@ use dfs_cli::options::local_path;
 use dfs_cli::output::{Column, Item};
 use dfs_cli::{calendar, quote};
 use dfs_env::hex;
+use dfs_env::text::TextReader;
 use dfs_log::proof::{Effect, PROOF_BYTES_MAX, Proof, PublicKey};
 use dfs_wire::v1;
 use prost::Message;
 use serde_json::{Value, json};
-use std::io::Read;
+use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
 #[derive(clap::Args, Debug)]
@@ -45,6 +46,7 @@ pub fn check_proof(call: &Call, args: &ProofCheckArgs) -> Outcome {
     // With `-o json`, the proof is a field of the object.
     let object = serde_json::from_str::<Value>(&text).unwrap_or_default();
     let proof = Proof::parse(object["proof"].as_str().unwrap_or(&text));
+    let proof = proof.or_else(|| Proof::parse(&tidied(&text)));
     let proof = proof.ok_or_else(|| invalid("it does not have the form of a proof"))?;
     let checked = proof.check(&trusted);
     checked.map_err(|refusal| invalid(&refusal.get().why))?;
@@ -83,9 +85,19 @@ fn read_file(path: &Path) -> Outcome<String> {
 /// Reads no more than a proof can have. What is cut off or is no text is refused later.
 fn read_text(source: impl Read, path: &Path) -> Outcome<String> {
     let mut bytes = Vec::new();
-    let read = source.take(PROOF_BYTES_MAX).read_to_end(&mut bytes);
-    read.map_err(|e| Failure::local("read", path, &e))?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    let read = TextReader::new(source)
+        .take(PROOF_BYTES_MAX)
+        .read_to_end(&mut bytes);
+    if let Some(error) = read.err().filter(|it| it.kind() != ErrorKind::InvalidData) {
+        return Err(Failure::local("read", path, &error));
+    }
+    Ok(String::from_utf8_lossy_owned(bytes))
+}
+
+/// Removes the blanks and empty lines that mail or an editor has added.
+fn tidied(text: &str) -> String {
+    let lines = text.lines().map(str::trim).filter(|it| !it.is_empty());
+    lines.flat_map(|line| [line, "\n"]).collect()
 }
 
 fn show(call: &Call, proof: &Proof) -> Outcome {

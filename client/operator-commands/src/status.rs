@@ -1,7 +1,7 @@
 //! Shows the state of a cluster on one screen: health in one word, members, capacity, running repairs, and problems
 //! that need a person.
 //!
-//! - `gather.rs`, `losses.rs`: ask the members; `problems.rs`, `repairs.rs`, `drains.rs`, `health.rs`: judge the answers (pure)
+//! - `gather.rs`, `losses.rs`: ask the members; `problems.rs`, `repairs.rs`, `drains.rs`, `racks.rs`, `health.rs`: judge the answers (pure)
 //! - `members.rs`, `removed.rs`, `stripes.rs`, `history.rs`, `formats.rs`, `mirror.rs`, `shards.rs`, `slices.rs`, `spares.rs`,
 //!   `streams.rs`, `backups.rs`, `materializer_drains.rs`: parts of the screen
 //! - `json.rs`: the same in raw numbers
@@ -18,6 +18,7 @@ pub(crate) mod materializer_troubles;
 mod members;
 pub(crate) mod mirror;
 pub(crate) mod problems;
+pub(crate) mod racks;
 mod removed;
 mod repairs;
 mod shards;

@@ -36,7 +36,7 @@ pub fn connector(env: &Env, peer: &v1::PeerCluster) -> Result<Arc<NodeConnector>
 }
 
 fn secret_in(file: &str) -> Result<String, Refusal> {
-    let why = match std::fs::read_to_string(file) {
+    let why = match dfs_env::text::read_lossy(file.as_ref()) {
         Ok(text) => {
             let secret = text.trim();
             if !secret.is_empty() && secret.bytes().all(|byte| byte.is_ascii_graphic()) {

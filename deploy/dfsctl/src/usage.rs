@@ -49,11 +49,19 @@ fn habit(error: &Error) -> Option<(&str, &'static Habit)> {
     let Some(ContextValue::String(typed)) = error.get(ContextKind::InvalidSubcommand) else {
         return None;
     };
-    let is_of_snapshot = |block: &String| block.starts_with("Usage: dfsctl snapshot ");
-    let of_snapshot = Some(&habits::SNAPSHOT_RESTORE).filter(|habit| {
-        habit.typed.contains(&typed.as_str()) && blocks(error).iter().any(is_of_snapshot)
-    });
-    Some((typed.as_str(), of_snapshot.or(habits::habit(typed))?))
+    let blocks = blocks(error);
+    let usage = blocks
+        .iter()
+        .find_map(|it| it.strip_prefix("Usage: dfsctl "));
+    let habit = match usage.and_then(|it| it.split(' ').next()) {
+        Some("snapshot") => {
+            Some(&habits::SNAPSHOT_RESTORE).filter(|it| it.typed.contains(&typed.as_str()))
+        }
+        // The other answers are about files or the whole system, so they do not fit `policy delete`.
+        Some(group) if group.starts_with(char::is_alphabetic) && group != "dev" => None,
+        _ => habits::habit(typed),
+    };
+    Some((typed.as_str(), habit?))
 }
 
 fn failure(error: &Error) -> Failure {

@@ -39,7 +39,7 @@ fn token(tls: &TlsConfig) -> anyhow::Result<Option<JoinToken>> {
     let (None, Some(file)) = (&tls.token, &tls.token_file) else {
         return Ok(tls.token.clone());
     };
-    let text = match std::fs::read_to_string(file) {
+    let text = match dfs_env::text::read_lossy(file) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         read => read.with_context(|| format!("cannot read {}", file.display()))?,
     };

@@ -44,12 +44,15 @@ impl Copies {
         let away = copying.filter(|unit| !sight.is_there(*unit));
         let since = |unit: u64| (unit, self.missed.get(&unit).copied().unwrap_or(now_us));
         self.missed = away.map(since).collect();
-        let mut found = Vec::new();
+        let (mut found, mut further) = (Vec::new(), Vec::new());
         for (id, stripe) in closed() {
             found.extend(told_whole(sight, *id, stripe).map(Kind::AddLocation));
             found.extend(lost_copies(sight, *id, stripe).map(Kind::RemoveLocation));
-            if has_source(stripe)
-                && let Some(unit) = self.copier(sight, stripe, false, &busy, now_us)
+            let staying = self.staying(sight, stripe, now_us);
+            if staying.len() >= stripe.units.len() {
+                further.extend(crowded.contains(id).then_some((*id, stripe, staying)));
+            } else if has_source(stripe)
+                && let Some(unit) = copier(sight, stripe, &staying, |it| !busy.contains(&it))
             {
                 // Each unit copies one stripe at a time, because it also stores new records.
                 busy.insert(unit);
@@ -60,53 +63,45 @@ impl Copies {
             }
         }
         // Copies that are needed come first, so each look begins only one further copy.
-        let mut further = closed().filter(|(id, _)| crowded.contains(id));
-        let further = further.find_map(|(id, stripe)| {
-            let is_new = |it: &Kind| matches!(it, Kind::CopyStripe(it) if it.stripe == *id);
-            let unit = self.copier(sight, stripe, true, &busy, now_us)?;
-            let copy = Kind::CopyStripe(StripeAndUnit { stripe: *id, unit });
-            (!found.iter().any(is_new)).then_some(copy)
-        });
-        found.extend(further);
+        found.extend(further.into_iter().find_map(|(id, stripe, staying)| {
+            let helps = |unit| {
+                !busy.contains(&unit)
+                    && sight.outlasts(unit, &staying)
+                    && has_room(sight, unit, stripe)
+            };
+            let unit = copier(sight, stripe, &staying, helps)?;
+            Some(Kind::CopyStripe(StripeAndUnit { stripe: id, unit }))
+        }));
         found
     }
 
-    /// Returns the unit that should copy the stripe, if fewer units hold it or are copying it than its write set had,
-    /// or if it is crowded and these would all fail together.
-    fn copier(
-        &self,
-        sight: &Sight<'_>,
-        stripe: &Stripe,
-        is_crowded: bool,
-        busy: &BTreeSet<u64>,
-        now_us: u64,
-    ) -> Option<u64> {
+    /// Returns the units that hold the stripe or are copying it, and are expected to keep it.
+    fn staying(&self, sight: &Sight<'_>, stripe: &Stripe, now_us: u64) -> Vec<u64> {
         let gives_up = |unit: &u64| {
             let since = self.missed.get(unit);
             !stripe.locations.contains(unit)
                 && since.is_some_and(|since| now_us.saturating_sub(*since) >= COPIER_GONE_US)
         };
+        let stays = |unit: &u64| {
+            let is_awaited = !gives_up(unit) && !sight.absences.is_long_away(*unit);
+            sight.order.is_active(*unit) && is_awaited
+        };
         let all = stripe.units.iter().chain(&stripe.copies).copied();
-        let part: Vec<u64> = all.collect();
-        let stays = |unit: &&u64| {
-            let is_awaited = !gives_up(unit) && !sight.absences.is_long_away(**unit);
-            sight.order.is_active(**unit) && is_awaited
-        };
-        let staying: Vec<u64> = part.iter().filter(stays).copied().collect();
-        let has_enough = staying.len() >= stripe.units.len();
-        if has_enough && !is_crowded {
-            return None;
-        }
-        let takes = |unit: &u64| {
-            let is_free = sight.is_usable(*unit) && !part.contains(unit) && !busy.contains(unit);
-            is_free
-                && (!has_enough
-                    || sight.outlasts(*unit, &staying) && has_room(sight, *unit, stripe))
-        };
-        let units = sight.order.units.keys().copied();
-        let free: Vec<u64> = units.filter(takes).collect();
-        sight.best_beside(&staying, &free)
+        all.filter(stays).collect()
     }
+}
+
+/// Returns the best unit for another copy among those that `takes` accepts.
+fn copier(
+    sight: &Sight<'_>,
+    stripe: &Stripe,
+    staying: &[u64],
+    takes: impl Fn(u64) -> bool,
+) -> Option<u64> {
+    let is_new = |unit: &u64| !stripe.units.contains(unit) && !stripe.copies.contains(unit);
+    let units = sight.order.units.keys().copied().filter(is_new);
+    let free = Vec::from_iter(units.filter(|it| sight.is_usable(*it) && takes(*it)));
+    sight.best_beside(staying, &free)
 }
 
 /// A unit that the stripe fills could not end its copy. Its size is at most that of the log on any of its holders.

@@ -67,7 +67,9 @@ fn can_do_without(seen: &Seen, id: u64, what: &str) -> Result<(), Refusal> {
         return Ok(());
     }
     let needed = counted(needed as u64, "unit");
-    let why = format!("the cluster needs {needed}, and without this one it would have {others}");
+    let why = format!(
+        "the cluster needs {needed} for the copies of its log, and without this one it would have {others}"
+    );
     Err(Refusal::new(Code::State, what, why)
         .advice("Start another log unit first: dfsctl serve unit --config FILE"))
 }

@@ -88,7 +88,8 @@ impl Order {
         let most = figures::thousands(SORTED_ENTRIES_MAX as u64);
         let why = format!("it has more than {most} entries");
         let advice = format!(
-            "Omit -t and -r, or list the newest entries: dfsctl find {typed} --max-depth 1 --newer-than -1d"
+            "Omit -t and -r, or list the newest entries: dfsctl find {} --max-depth 1 --newer-than -1d",
+            typed.for_shell()
         );
         Err(Failure::usage(what, why, advice))
     }

@@ -129,8 +129,9 @@ fn refuse_special(path: &Path, kind: FileType, place: &ResolvedAddress) -> Outco
     let advice = match special {
         Special::Socket => "Omit it".to_string(),
         Special::Pipe | Special::Device => format!(
-            "To store the bytes that it delivers: dfsctl put - {} < {shown}",
-            place.typed
+            "To store the bytes that it delivers: dfsctl put - {} < {}",
+            place.typed.for_shell(),
+            quote::path_for_shell(path)
         ),
     };
     Err(Failure::new(

@@ -193,7 +193,10 @@ fn local_directory(args: &Args) -> Outcome<PathBuf> {
     found.map_err(|error| {
         if error.raw_os_error() == Some(libc::ENOTCONN) {
             let why = "the process of an earlier mount there has ended";
-            let advice = format!("Run dfsctl umount {} first", path.display());
+            let advice = format!(
+                "Run dfsctl umount {} first",
+                dfs_cli::quote::path_for_shell(path)
+            );
             return cannot_mount(args, Exit::State, why, &advice);
         }
         let mut failure = Failure::local("mount at", path, &error);

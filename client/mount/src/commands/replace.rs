@@ -21,21 +21,24 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 pub(super) async fn run(call: &Call, directory: &Path) -> Outcome {
     let what = format!("cannot replace the process of {}", directory.display());
     let directory = mounts::find(directory, &what)?;
-    let shown = directory.display().to_string();
+    let (shown, word) = (
+        directory.display().to_string(),
+        dfs_cli::quote::path_for_shell(&directory),
+    );
     let request = match call.options.dry_run {
         true => Request::State,
         false => Request::Replace,
     };
     let before = mounts::ask(call, &directory, request, &what).await?;
     if before["can_restart"] != true {
-        let advice = format!("Run dfsctl umount {shown}, and mount it again");
+        let advice = format!("Run dfsctl umount {word}, and mount it again");
         let why = "this needs Linux 6.9 or newer";
         return Err(Failure::new(Exit::State, what, why, advice));
     }
     let mut pid = Value::Null;
     let mut line = format!("would replace the process of {shown}");
     if !call.options.dry_run {
-        let advice = format!("See its state with dfsctl why --mount {shown}");
+        let advice = format!("See its state with dfsctl why --mount {word}");
         let replaced = until_replaced(call, &directory, &before, &what);
         let Ok(state) = call.env.timeout(REPLACED_WITHIN, replaced).await else {
             let state = mounts::ask(call, &directory, Request::State, &what).await?;

@@ -158,7 +158,8 @@ fn item(group: &v1::Group, answer: &v1::MaterializerStatusAnswer, units: &[v1::U
         .map(Holder::shown)
         .collect::<Vec<_>>()
         .join(", ");
-    if !group.next_unit_ids.is_empty() {
+    // Nothing can be copied from an unreadable group.
+    if !group.next_unit_ids.is_empty() && health != "unreadable" {
         let next: Vec<String> = group.next_unit_ids.iter().map(u64::to_string).collect();
         shown = format!("{shown}; moves to {}", next.join(", "));
     }

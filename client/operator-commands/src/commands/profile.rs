@@ -8,7 +8,6 @@ use dfs_cli::profile::{self, Profile, Profiles, check_sequencer};
 use dfs_cli::quote;
 use dfs_cli::tls::TlsFiles;
 use serde_json::json;
-use std::os::unix::ffi::OsStrExt;
 
 #[derive(Subcommand, Debug)]
 pub enum Args {
@@ -126,7 +125,7 @@ fn select(call: &Call, name: &str) -> Outcome {
     change(call, name, |profiles| {
         profiles.get(name)?;
         profiles.current = Some(name.to_string());
-        Ok(format!("profile {name} is in use"))
+        Ok(format!("profile {name} {} in use", is_or_would_be(call)))
     })
 }
 
@@ -134,7 +133,7 @@ fn add(call: &Call, name: String, profile: Profile) -> Outcome {
     change(call, &name, |profiles| {
         profiles.put(&name, profile);
         profiles.current.get_or_insert_with(|| name.clone());
-        Ok(format!("profile {name} is saved"))
+        Ok(format!("profile {name} {} saved", is_or_would_be(call)))
     })
 }
 
@@ -165,16 +164,23 @@ fn remove(call: &Call, profiles: &mut Profiles, name: &str) -> Outcome<String> {
         ("certificate-key", tls.certificate_key),
     ] {
         if let Some(file) = file {
-            let file = quote::for_shell(file.as_os_str().as_bytes());
+            let file = quote::path_for_shell(&file);
             again.push_str(&format!(" --{flag} {file}"));
         }
     }
-    let did = match call.options.dry_run {
-        true => "would be removed",
-        false => "is removed",
-    };
+    let is = is_or_would_be(call);
     let with = credentials.map_or_else(String::new, |it| format!(" with its {it}"));
-    Ok(format!("profile {name} {did}{with}; to undo: {again}"))
+    Ok(format!(
+        "profile {name} {is} removed{with}; to undo: {again}"
+    ))
+}
+
+fn is_or_would_be(call: &Call) -> &'static str {
+    if call.options.dry_run {
+        "would be"
+    } else {
+        "is"
+    }
 }
 
 /// Saves an edit, and prints the line that it returns. A dry run creates no file, so it takes no lock.

@@ -4,7 +4,7 @@ mod topology;
 use super::node::asked::Group;
 use crate::dry_runs;
 use crate::status::gather::{Seen, gather};
-use crate::status::problems::log::has_records;
+use crate::status::racks::{COPIED_SOON, crowded_log, redundancies};
 use clap::Subcommand;
 use dfs_cli::call::Call;
 use dfs_cli::exit::Exit;
@@ -121,15 +121,10 @@ async fn list(call: &Call) -> Outcome {
         call.messages
             .note(&format!("{place}: {}", names.join(", ")));
     }
-    if let Some(note) = crowded_log(&seen) {
-        call.messages.note(&note);
+    for risk in crowded_log(&seen) {
+        call.messages.note(&format!("{risk}; {COPIED_SOON}"));
     }
-    let groups = seen.primary().into_iter().flat_map(|(_, it)| &it.groups);
-    let rules = groups.filter_map(|group| group.redundancy);
-    let warnings = rules.filter_map(|rule| dfs_cli::racks::warning(&members.units, &rule));
-    for warning in BTreeSet::from_iter(warnings) {
-        call.messages.note(&warning);
-    }
+    warn_of_uneven_racks(call, &seen, &members.units);
     let balance = seen
         .primary()
         .and_then(|(_, primary)| primary.balance.as_ref());
@@ -146,34 +141,9 @@ async fn list(call: &Call) -> Outcome {
     Ok(())
 }
 
-/// LOG-D9: says if the loss of one rack or process could take a part of the log away, although there are others.
-fn crowded_log(seen: &Seen) -> Option<String> {
-    let units = seen.members().units;
-    let is_active = |it: &&v1::UnitRef| it.state() == v1::UnitState::Active;
-    let place_of = |stripe: &v1::StripeState| {
-        let holders = units
-            .iter()
-            .filter(|it| stripe.holders.contains(&it.unit_id));
-        let first = holders.clone().nth(1)?;
-        let is_only = |is_there: &dyn Fn(&v1::UnitRef) -> bool| {
-            holders.clone().all(is_there) && !units.iter().filter(is_active).all(is_there)
-        };
-        match is_only(&|it| it.node_id == first.node_id) {
-            true => Some(format!("node/{}", first.node_id)),
-            false => {
-                is_only(&|it| it.rack == first.rack).then(|| dfs_cli::racks::name(&first.rack))
-            }
-        }
-    };
-    let stripes = seen.status.sequencer.stripes.iter();
-    let kept = stripes.filter(|it| !it.closed || has_records(seen, it));
-    let places = BTreeSet::from_iter(kept.filter_map(place_of));
-    (!places.is_empty()).then(|| {
-        format!(
-            "a part of the log is only on {}; it is copied in about a minute, if a unit elsewhere has room",
-            named(places.iter().map(String::as_str))
-        )
-    })
+fn warn_of_uneven_racks(call: &Call, seen: &Seen, units: &[v1::UnitRef]) {
+    let warnings = redundancies(seen).filter_map(|rule| dfs_cli::racks::warning(units, &rule));
+    warnings.for_each(|warning| call.messages.note(&warning));
 }
 
 /// Says how many groups of files are not in the right racks yet, and what they wait for.
@@ -250,10 +220,12 @@ async fn set(call: &Call, args: SetArgs) -> Outcome {
         // Only the cluster knows the racks in the configurations of processes.
         false => group.status().await?.members.map(|members| members.units),
     };
-    if let Some(units) = units
-        && let Some(warning) = too_few_racks(call, &units).await?
-    {
-        call.messages.note(&warning);
+    if let Some(units) = units {
+        if let Some(warning) = too_few_racks(call, &units).await? {
+            call.messages.note(&warning);
+        }
+        let seen = gather(&call.env, &call.connections.connector().await?).await?;
+        warn_of_uneven_racks(call, &seen, &units);
     }
     let count = figures::count(changes.len() as u64, "process", "processes");
     let line = match (changes.is_empty(), dry_run) {
@@ -400,7 +372,7 @@ fn unusable(path: &Path, why: String) -> Failure {
 
 async fn read(call: &Call, path: &Path) -> Outcome<Topology> {
     let file = path.to_owned();
-    let text = call.env.blocking(move || std::fs::read_to_string(file));
+    let text = call.env.blocking(move || dfs_env::text::read_lossy(&file));
     let text = text.await;
     let text = text.map_err(|error| Failure::local("read", path, &error))?;
     parse_table(&text).map_err(|why| unusable(path, why))

@@ -18,7 +18,10 @@ pub(crate) fn floor(status: &Status) -> Option<(u64, u64)> {
 
 /// Returns the size of the log on all units together.
 fn log_bytes(status: &Status) -> u64 {
-    let answers = status.units.iter();
+    let answers = status
+        .units
+        .iter()
+        .filter(|(unit, _)| unit.state() != v1::UnitState::Dead);
     let bytes = answers.filter_map(|(_, answer)| Some(answer.as_ref().ok()?.log_bytes));
     bytes.sum()
 }

@@ -168,6 +168,38 @@ fn a_log_that_is_stored_once_beside_three_units_is_a_warning() {
 }
 
 #[test]
+fn a_log_in_one_rack_and_racks_that_are_too_uneven_are_warnings() {
+    let warnings = |racks: &str, holders: &[u64]| {
+        let mut seen = seen();
+        let unit = |(rack, id): (char, u64)| v1::UnitRef {
+            unit_id: id,
+            node_id: id,
+            rack: rack.into(),
+            ..seen.status.units[0].0.clone()
+        };
+        let units = racks.chars().zip(1..).map(unit).collect();
+        seen.status.sequencer.members.get_or_insert_default().units = units;
+        seen.status.sequencer.stripes = vec![v1::StripeState {
+            holders: holders.into(),
+            ..Default::default()
+        }];
+        seen.status.materializers[0].1.as_mut().unwrap().groups = vec![v1::Group {
+            redundancy: Some(v1::Redundancy::by_name("rs-2-1").unwrap()),
+            ..Default::default()
+        }];
+        Vec::from_iter(super::racks::findings(&seen).into_iter().map(|it| it.seen))
+    };
+    assert_eq!(warnings("aaa", &[1, 2]), [""; 0]);
+    assert_eq!(warnings("aabc", &[1, 3]), [""; 0]);
+    assert_eq!(
+        warnings("aabc", &[1, 2]),
+        ["a part of the log is only on the rack a"]
+    );
+    let uneven = warnings("aab", &[1, 3]).concat();
+    assert!(uneven.starts_with("files with rs-2-1 may not survive the loss of the rack a"));
+}
+
+#[test]
 fn clocks_versions_and_ways_are_looked_at() {
     let mut late = reply("late:1", Vec::new());
     late.here_us -= 2_000_000;

@@ -11,10 +11,9 @@ pub fn first_steps(
     key_file: Option<&Path>,
     security: v1::Security,
 ) -> Vec<String> {
-    let quoted = |path: &Path| quote::for_shell(path.as_os_str().as_encoded_bytes()).to_string();
-    let (dir, mut steps) = (dir.map(quoted), Vec::new());
+    let (dir, mut steps) = (dir.map(quote::path_for_shell), Vec::new());
     if let Some(dir) = &dir {
-        let key = key_file.map(|file| format!(" --key-file {}", quoted(file)));
+        let key = key_file.map(|file| format!(" --key-file {}", quote::path_for_shell(file)));
         let key = key.unwrap_or_default();
         steps.push(format!("start it: dfsctl dev up --dir {dir}{key}"));
     }

@@ -1,5 +1,6 @@
 //! The directory of a development system, with its lock and the file `dev.json`, which has the address of the system.
 use dfs_cli::profile::Profile;
+use dfs_cli::quote;
 use dfs_cli::{Exit, Failure, Outcome};
 use dfs_env::given::{expanded, variable};
 use dfs_node::directory::{CHECKED_WITHIN, LOCK_EVERY};
@@ -267,7 +268,7 @@ fn default_path() -> Outcome<PathBuf> {
 pub(super) fn dir_flag(directory: &DevDirectory) -> String {
     match DevDirectory::new(None) {
         Ok(default) if default.path() == directory.path() => String::new(),
-        _ => format!(" --dir {}", directory.path().display()),
+        _ => format!(" --dir {}", quote::path_for_shell(directory.path())),
     }
 }
 

@@ -5,6 +5,7 @@ use super::name::Name;
 use super::process::{Server, server_of};
 use dfs_cli::options::local_path;
 use dfs_cli::profile::{self, Profiles};
+use dfs_cli::quote;
 use dfs_cli::{Answering, Call, Exit, Failure, Outcome, answering, ask};
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process};
@@ -132,7 +133,7 @@ fn unknown(directory: &DevDirectory) -> Failure {
     let lock = directory.lock_path();
     let advice = format!(
         "Stop the dfsctl process that has {0} open: lsof {0} shows it",
-        lock.display()
+        quote::path_for_shell(&lock)
     );
     Failure::new(Exit::State, what, why, advice)
 }
@@ -162,7 +163,10 @@ async fn refuse_another(call: &Call, what: &str) -> Outcome {
             format!(
                 "the profile \"{name}\" refers to a system at {address}, which runs in {place}"
             ),
-            format!("To stop that system: dfsctl dev down --dir {place}"),
+            format!(
+                "To stop that system: dfsctl dev down --dir {}",
+                quote::for_shell(place.as_bytes())
+            ),
         ),
     };
     Err(Failure::new(Exit::State, what, why, advice))

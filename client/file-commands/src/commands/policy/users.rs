@@ -25,7 +25,7 @@ pub(super) fn user<'a>(table: &'a v1::Access, name: &str) -> Outcome<&'a v1::Use
 }
 
 pub(super) async fn set(call: &Call, name: &str, file: &Path) -> Outcome {
-    let text = std::fs::read(file).map_err(|error| Failure::local("read", file, &error))?;
+    let text = dfs_env::text::read(file).map_err(|error| Failure::local("read", file, &error))?;
     if let Err(why) = Policy::parse(&text, Holder::User) {
         let what = format!("cannot use {} as a policy", file.display());
         let advice = "Correct the file; deploy/docs/s3-policies.md has examples";

@@ -8,7 +8,7 @@ use dfs_cli::options::local_path;
 use dfs_cli::profile::{self, Profile, Profiles};
 use dfs_cli::remote::Cluster;
 use dfs_cli::{Call, Exit, Failure, Outcome};
-use dfs_env::hex;
+use dfs_env::{hex, text};
 use dfs_fs::{Address, When};
 use dfs_wire::{Code, v1};
 use rustls::ServerConfig;
@@ -101,13 +101,18 @@ pub(super) fn listen(address: SocketAddr) -> Outcome<(TcpListener, SocketAddr)> 
 }
 
 fn acceptor(certificate: &Path, key: &Path) -> Result<TlsAcceptor, Box<dyn Error>> {
-    let chain = CertificateDer::pem_file_iter(certificate)?.collect::<Result<Vec<_>, _>>()?;
+    let chain = text::read(certificate)?;
+    let chain = CertificateDer::pem_slice_iter(&chain).collect::<Result<Vec<_>, _>>()?;
+    if chain.is_empty() {
+        return Err("it has no certificate".into());
+    }
+    let no_key = |error: &dyn Error| format!("cannot read its key from {}: {error}", key.display());
+    let key = text::read(key).map_err(|error| no_key(&error))?;
+    let key = PrivateKeyDer::from_pem_slice(&key).map_err(|error| no_key(&error))?;
     let provider = dfs_rpc::tls::provider();
     let builder =
         ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
-    let mut config = builder
-        .with_no_client_auth()
-        .with_single_cert(chain, PrivateKeyDer::from_pem_file(key)?)?;
+    let mut config = builder.with_no_client_auth().with_single_cert(chain, key)?;
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(Arc::new(config).into())
 }

@@ -143,7 +143,8 @@ impl Visit {
         }
         Err(invalid(format!(
             "There is no target {name} for the buckets in {root}. An operator can make one: \
-             dfsctl feed consumer create {root} {name} --s3-events"
+             dfsctl feed consumer create {} {name} --s3-events",
+            dfs_cli::quote::for_shell(&dfs_cli::address::escape(root.path()))
         )))
     }
 

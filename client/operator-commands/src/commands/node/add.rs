@@ -46,7 +46,8 @@ pub(super) async fn run(call: &Call, args: Args) -> Outcome {
             Exit::Conflict,
             what,
             why,
-            "Check the address, or start that sequencer with an empty data directory (`dir`)",
+            "Check the address, or start that sequencer with another, empty data directory (`dir`), join = true, and a \
+             running sequencer of this cluster in sequencers",
         ));
     }
     if call.options.dry_run {

@@ -155,7 +155,11 @@ fn only(status: &v1::GroupStatus, name: &Named, names: &[Named]) -> Outcome<Row>
             ))
         }
         (None, _) => {
-            let why = "the cluster has no member with this name";
+            let mut units = status.members.iter().flat_map(|it| &it.units);
+            let why = match units.any(|it| matches!(name, Named::Unit(id) if *id == it.unit_id)) {
+                true => "the cluster has already given this unit up",
+                false => "the cluster has no member with this name",
+            };
             let advice = "dfsctl node list shows all members";
             Err(Failure::new(
                 Exit::NotFound,

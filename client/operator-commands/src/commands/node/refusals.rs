@@ -101,7 +101,9 @@ pub(super) fn of_drain(status: &v1::SequencerStatusAnswer, id: u64) -> Outcome {
         return Ok(());
     }
     let needed = dfs_cli::figures::count(needed as u64, "unit", "units");
-    let why = format!("the cluster needs {needed}, and without this one it would have {others}");
+    let why = format!(
+        "the cluster needs {needed} for the copies of its log, and without this one it would have {others}"
+    );
     Err(state(
         id,
         why,

@@ -57,7 +57,7 @@ impl PeerFiles {
 /// Says when the credentials end, because they are never renewed. A failed read only omits that.
 pub(super) async fn warn_of_expiry(call: &Call, signed_in: &Fs, peer: &v1::PeerCluster) {
     let file = &peer.certificate_file;
-    let chain = std::fs::read_to_string(file);
+    let chain = dfs_env::text::read_lossy(file.as_ref());
     if let Some(expires_us) = chain.ok().and_then(|it| dfs_rpc::tls::end_of_chain(&it)) {
         call.messages.note(&format!(
             "note: the certificate {file} expires at {}, and the replication fails from then on\n  \

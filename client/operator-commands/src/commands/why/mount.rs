@@ -21,12 +21,15 @@ pub(super) async fn why(call: &Call, directory: &Path) -> Outcome {
         problem = Some(format!("the cluster refuses its calls: {why}"));
         state["do"] = json!(format!(
             "put valid credentials of the same user into its profile, then run dfsctl mount --replace {}",
-            quote::shown(name)
+            quote::for_shell(name)
         ));
     } else if state["is_deleted"] == true {
         call.exit.add(Exit::NotFound);
         problem = Some("the directory or the branch that it shows was deleted".to_owned());
-        state["do"] = json!(format!("end it with dfsctl umount {}", quote::shown(name)));
+        state["do"] = json!(format!(
+            "end it with dfsctl umount {}",
+            quote::for_shell(name)
+        ));
     } else if problem.is_some() {
         call.exit.add(Exit::Unavailable);
         if number(&state["waiting_for_cluster"]) > 0 && state["do"].is_null() {

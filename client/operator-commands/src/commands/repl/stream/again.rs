@@ -115,8 +115,13 @@ impl<'a> Again<'a> {
 
     /// Returns the steps that end with the command `create`, and lose no file in either direction. Each follows a line break.
     fn steps(&self, from: &str, to: &str, create: &str) -> String {
+        // The name of a directory that was removed would count as a pattern.
+        let has_pattern = [from, to]
+            .iter()
+            .any(|it| dfs_cli::glob::is_pattern(it.as_bytes()));
+        let literal = if has_pattern { " --literal" } else { "" };
         format!(
-            "\n  do: compare both directories: dfsctl diff {from} {to}\n  \
+            "\n  do: compare both directories: dfsctl diff{literal} {from} {to}\n  \
              do: keep the files that a new stream would replace, so that you can copy newer ones back later: dfsctl snapshot create {to} before-stream-{}\n  \
              do: create a stream that leads from {from} to {to}: {create}",
             self.pin.created_lsn
