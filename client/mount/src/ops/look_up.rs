@@ -102,12 +102,9 @@ impl Mount {
     }
 
     fn hit(&self, state: &mut State, pid: u32, found: Found) -> Entered {
-        let name = found.at.clone();
-        state.table.note_look_up(name.parent, false);
+        state.table.note_look_up(found.at.parent, false);
         let entered = self.enter(state, found);
-        state
-            .retries
-            .looked_up(pid, &name, entered.shown.attr.ino.0);
+        state.retries.looked_up(pid, entered.shown.attr.ino.0);
         entered
     }
 

@@ -27,8 +27,6 @@ struct Thread {
     doubts: Vec<u64>,
     /// While it repeats an `open`: the last inode that it has looked up.
     reached: Option<u64>,
-    /// The name of that look-up. `None` at the start of the repetition and after a symlink, where any name can follow.
-    last: Option<Name>,
 }
 
 impl Retries {
@@ -40,9 +38,6 @@ impl Retries {
         links.retain(|other| other.ino != link.ino);
         links.truncate(LINKS_MAX - 1);
         links.insert(0, link);
-        if let Some(thread) = self.threads.get_mut(&pid) {
-            thread.last = None;
-        }
     }
 
     pub(crate) fn has_followed(&self, pid: u32) -> bool {
@@ -57,15 +52,9 @@ impl Retries {
         self.links.remove(&pid);
     }
 
-    /// The kernel can end a repetition by itself, as with EISDIR. So a name that does not continue its path belongs to the next
-    /// call. A name that has changed is looked up twice.
-    pub(crate) fn looked_up(&mut self, pid: u32, name: &Name, ino: u64) {
-        if let Some(thread) = self.threads.get_mut(&pid)
-            && let Some(reached) = thread.reached
-        {
-            let last = thread.last.replace(name.clone());
-            let continues = name.parent == reached || last.is_none_or(|last| last == *name);
-            thread.reached = continues.then_some(ino);
+    pub(crate) fn looked_up(&mut self, pid: u32, ino: u64) {
+        if let Some(thread) = self.threads.get_mut(&pid) {
+            thread.reached = thread.reached.map(|_| ino);
         }
     }
 
@@ -92,12 +81,8 @@ impl Retries {
         if self.threads.len() >= THREADS_MAX {
             self.threads.clear();
         }
-        let thread = Thread {
-            doubts,
-            reached: opened,
-            last: None,
-        };
-        self.threads.insert(pid, thread);
+        let reached = opened;
+        self.threads.insert(pid, Thread { doubts, reached });
         true
     }
 }
@@ -106,28 +91,13 @@ impl Retries {
 mod tests {
     use super::*;
 
-    fn at(parent: u64, name: &'static str) -> Name {
-        let name = name.into();
-        Name { parent, name }
-    }
-
     #[test]
     fn an_open_is_repeated_once_even_if_the_name_keeps_changing() {
         let mut retries = Retries::default();
         assert!(!retries.must_repeat(1, Some(10), vec![]));
         assert!(retries.must_repeat(1, Some(10), vec![1]));
         assert!(retries.must_repeat(2, Some(10), vec![1]), "another thread");
-        retries.looked_up(1, &at(1, "d"), 5);
-        retries.looked_up(1, &at(5, "link"), 6);
-        retries.followed(
-            1,
-            Link {
-                ino: 6,
-                names: Vec::new(),
-            },
-        );
-        retries.looked_up(1, &at(1, "f"), 11);
-        retries.looked_up(1, &at(1, "f"), 11);
+        retries.looked_up(1, 11);
         assert!(!retries.must_repeat(1, Some(11), vec![2]));
         assert!(retries.must_repeat(1, Some(11), vec![2]), "the next call");
     }
@@ -138,16 +108,7 @@ mod tests {
         assert!(retries.must_repeat(1, Some(10), vec![1, 2]));
         assert!(!retries.must_repeat(1, None, vec![2]));
         assert!(!retries.must_repeat(1, None, vec![2]));
-        retries.looked_up(1, &at(1, "f"), 11);
+        retries.looked_up(1, 11);
         assert!(retries.must_repeat(1, Some(11), vec![3, 2]));
-    }
-
-    #[test]
-    fn a_repetition_that_the_kernel_ends_does_not_excuse_the_next_open() {
-        let mut retries = Retries::default();
-        assert!(retries.must_repeat(1, Some(10), vec![1]));
-        retries.looked_up(1, &at(1, "f"), 11); // a directory, so the call gets EISDIR
-        retries.looked_up(1, &at(1, "g"), 12);
-        assert!(retries.must_repeat(1, Some(12), vec![2]));
     }
 }
