@@ -302,6 +302,9 @@ impl Copier<'_> {
         let is_complete =
             |it: &v1::UnitRef| it.live && !self.hub.incomplete.lock().contains(&it.unit_id);
         let is_compared = self.hub.env.now() < self.rounds.next_at && self.completion.is_none();
+        if is_compared && units.iter().filter(|it| it.live).all(is_complete) {
+            self.hub.fills_new_units.store(false, Ordering::Relaxed);
+        }
         if is_compared && units.iter().all(is_complete) && self.mirrored.lost_extents == 0 {
             self.hub
                 .judged_index

@@ -96,6 +96,8 @@ pub(crate) struct Hub {
     /// The LSN of the journal up to which the served state has all entries; 0 if none is served.
     pub(crate) folded_lsn: AtomicU64,
     pub(crate) is_seeding: AtomicBool,
+    /// A seed has left copies for new units to the copier.
+    pub(crate) fills_new_units: AtomicBool,
     pub(crate) has_stepped_down: AtomicBool,
     /// The damaged copies for which this process has completed a seed.
     pub(crate) unrepaired: Mutex<Unrepaired>,
@@ -135,6 +137,7 @@ impl Hub {
             judged_index: AtomicU64::new(0),
             folded_lsn: AtomicU64::new(0),
             is_seeding: AtomicBool::new(false),
+            fills_new_units: AtomicBool::new(false),
             has_stepped_down: AtomicBool::new(false),
             unrepaired: Mutex::default(),
             is_stopped: watch::Sender::new(false),
@@ -320,6 +323,7 @@ impl Hub {
             bytes_per_s: mirror.bytes_per_s,
             is_closed: mirror.is_closed,
             is_seeding: self.is_seeding.load(Ordering::Relaxed)
+                || self.is_copier() && self.fills_new_units.load(Ordering::Relaxed)
                 || mirrored.is_some_and(|it| it.unclaimed.is_some()),
             ..of_contact
         }

@@ -150,6 +150,8 @@ struct Comparison {
     placement: Placement,
     /// The lists have no checksums that tell shards of the source from those that the cluster has written itself.
     doubts_shards: bool,
+    /// The units that the groups have had. Empty if the seed must complete every unit itself.
+    former: Arc<Placement>,
 }
 
 /// Returns where the extents are, and how many the source has lost.
@@ -158,18 +160,25 @@ async fn fill(
     source: &Arc<Source>,
     state: State,
 ) -> Result<(Placement, u64), Refusal> {
-    let units = usable(&hub.members());
+    let (units, doubts_shards) = (usable(&hub.members()), doubts_copies(&hub.mirror()));
+    let former = hub.mirrored().filter(|_| !doubts_shards);
     let mut comparison = Box::new(Comparison {
         listed: list_all(hub, &units).await?,
         state: state.clone(),
         units,
         placement: Placement::default(),
-        doubts_shards: doubts_copies(&hub.mirror()),
+        doubts_shards,
+        former: former.map(|it| it.placement).unwrap_or_default(),
     });
     let listing = move || (state.extents(), state.dormant_extents());
     let (needed, dormant) = hub.env.blocking(listing).await;
     let (mut lost, mut deleted, mut has_given_up) = (0, 0, false);
     for (mut extents, is_needed) in [(needed?, true), (dormant?, false)] {
+        if !is_needed {
+            hub.fills_new_units
+                .fetch_or(comparison.has_new_units(), Ordering::Relaxed);
+            comparison.former = Arc::default(); // a completion copies only needed extents
+        }
         loop {
             let comparing = move || (comparison.next_page(&mut extents), comparison, extents);
             let page;
@@ -257,6 +266,7 @@ impl Comparison {
             };
             match self.listed.has(*unit, &copy)? {
                 Some(true) => held += 1,
+                Some(false) if self.is_completed_later(group, *unit) => {}
                 Some(false) => return Ok(Some(Lacking::New(*extent))),
                 None => {}
             }
@@ -267,5 +277,22 @@ impl Comparison {
         }
         let has_all_shards = shard_at(group, 0) > 0 && held == group.unit_ids.len();
         Ok((self.doubts_shards && has_all_shards).then_some(Lacking::Doubtful(*extent)))
+    }
+
+    fn has_new_units(&self) -> bool {
+        let mut groups = self.placement.groups.values();
+        groups.any(|group| {
+            group
+                .unit_ids
+                .iter()
+                .any(|it| self.is_completed_later(group, *it))
+        })
+    }
+
+    /// A unit that is new in a group of whole copies counts as one that was away. It then gets its copies from the other
+    /// units, while the mirror follows its source.
+    fn is_completed_later(&self, group: &v1::Group, unit: u64) -> bool {
+        let former = self.former.groups.get(&group.group);
+        shard_at(group, 0) == 0 && former.is_some_and(|it| !it.unit_ids.contains(&unit))
     }
 }

@@ -114,7 +114,7 @@ pub(super) fn progress(seen: &Seen, id: u64) -> v1::DrainProgress {
         if progress.waits_for.is_empty() {
             let awaited = match order.mirror {
                 Some(_) => {
-                    "the mirror, which fetches the files for the other units from its source"
+                    "the mirror, which gives the other units their files, and needs its source for that"
                 }
                 None => "the primary materializer, which compares the contents of the units",
             };

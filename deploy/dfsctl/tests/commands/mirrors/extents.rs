@@ -87,3 +87,23 @@ fn a_small_mirror_reports_the_redundancy_that_its_promotion_lacks() {
             .then_some(())
     });
 }
+
+#[test]
+fn a_new_unit_gets_its_copies_from_the_mirror_itself() {
+    let (east, west) = (with_three_units(), System::new());
+    ok(&west, "dev up --port 0 --units 2");
+    east.write(
+        "large",
+        Vec::from_iter((0..3_000_000u32).map(|it| (it % 251) as u8)),
+    );
+    ok(&east, "put large /large");
+    create(&east, &west);
+    west.steps("dev down; dev up --port 0 --units 3");
+    until("did the new unit get its copies", || {
+        let counts = super::extents(&west.json_with_any_code("status"));
+        (counts.len() == 3 && counts.iter().all(|it| *it == counts[0])).then_some(())
+    });
+    follows(&west, put(&east, "later"));
+    let fetched = super::mirror(&west, |_| true)["fetched_bytes"].as_u64();
+    assert!(fetched.is_some_and(|it| it < 1_000_000), "{fetched:?}");
+}

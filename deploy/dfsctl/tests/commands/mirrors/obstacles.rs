@@ -78,14 +78,20 @@ pub(super) fn assert_demotion_blames_the_mirror(east: &System, west: &System) {
 fn a_mirror_with_fewer_units_is_named_before_the_roles_change() {
     let (east, west) = (with_three_units(), System::up());
     put(&east, "first");
+    east.steps("job pause job/convert; setrep 2 /first");
     create(&east, &west);
     let demote = format!("repl demote east --peer {} --dry-run", address(&west));
-    for (system, line) in [
-        (&east, &*demote),
-        (&west, "repl promote west --force --dry-run"),
+    for (system, line, warning) in [
+        (&east, &*demote, "cancels the conversion job/convert-"),
+        (
+            &west,
+            "repl promote west --force --dry-run",
+            "if the source answers",
+        ),
     ] {
         let said = system.run(line.split(' ')).stderr;
         assert!(said.contains("until the mirror has 3 log units"), "{said}");
+        assert!(said.contains(warning), "{said}");
     }
     let status = String::from_utf8(west.run(["status"]).stdout).expect("text");
     assert!(status.contains("as far back as in its source"), "{status}");

@@ -10,6 +10,7 @@ use dfs_cli::remote::Cluster;
 use dfs_cli::{Exit, ask, figures, quote};
 use dfs_fs::{Address, Fs, Status};
 use dfs_wire::Refusal;
+use dfs_wire::jobs::{Kind, Name};
 use dfs_wire::v1::{self, NamedPinKind};
 use std::convert::Infallible;
 use std::time::Duration;
@@ -121,10 +122,21 @@ async fn note_obstacles(
     note_other_mirrors(call, &pins.value, &successor.name, args);
     note_limits(call, &pins.value, successor, args);
     Box::pin(streams::warn_of_promotion(call, &own.fs)).await;
+    Box::pin(note_conversions(call, &own.fs)).await;
     if call.options.dry_run || !call.options.yes {
         Box::pin(note_slow_readers(call, &own.fs, pins.value, pins.lsn)).await;
     }
     Box::pin(confirm_copy_in_clear(call, own, peer)).await
+}
+
+/// A failure only omits the warning.
+async fn note_conversions(call: &Call, fs: &Fs) {
+    for conversion in fs.conversions().await.unwrap_or_default() {
+        call.messages.note(&format!(
+            "warning: the promotion cancels the conversion job/{}\n  do: wait until it is over, or repeat its dfsctl setrep on the peer afterwards",
+            Name::numbered(Kind::Convert, conversion.lsn)
+        ));
+    }
 }
 
 /// Names the limits of the present mirror that this cluster does not get when it becomes one.

@@ -214,8 +214,9 @@ async fn loaded(call: &Call, own: &Cluster) -> Outcome<v1::MirrorReport> {
     }
     if let Some(lack) = shown::reports(&status).find_map(shown::lack_of_units) {
         call.messages.note(&format!(
-            "warning: the redundancy of files is {lack}\n  do: add log units, best before the promotion. Otherwise shards may become \
-             copies, and a single unit sets the replication to 1; check it: dfsctl config get replication"
+            "warning: the redundancy of files is {lack}\n  do: if the source answers, add log units, and wait until the mirror \
+             follows again. Otherwise shards may become copies, which dfsctl setrep converts later, and a single unit sets the \
+             replication to 1; check it: dfsctl config get replication"
         ));
     }
     if let Some(warning) = Box::pin(too_few_materializers(own, &status)).await {
