@@ -4,7 +4,7 @@ use crate::address::{self, Address};
 use crate::call::Call;
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
-use crate::glob::{self, Names, Part, Pattern};
+use crate::glob::{self, Names, Part, Pattern, Stars};
 use crate::moment::Moment;
 use crate::place::ResolvedAddress;
 use crate::quote;
@@ -36,7 +36,7 @@ impl Call {
         let mut meant = Vec::with_capacity(arguments.len());
         let mut several = arguments.len() > 1;
         for argument in arguments {
-            match self.expand(argument).await {
+            match self.expand(argument, Stars::AnyDepth).await {
                 Ok(Expanded::Itself) => meant.push(argument.clone()),
                 Ok(Expanded::Matches(found)) => {
                     several = true;
@@ -51,7 +51,7 @@ impl Call {
 
     /// Returns the address that an argument means, for a command that takes a single entry.
     pub async fn meant_one(&self, argument: &OsStr) -> Outcome<OsString> {
-        let Expanded::Matches(found) = self.expand(argument).await? else {
+        let Expanded::Matches(found) = self.expand(argument, Stars::AnyDepth).await? else {
             return Ok(argument.to_owned());
         };
         match <[OsString; 1]>::try_from(found) {
@@ -67,7 +67,15 @@ impl Call {
         }
     }
 
-    async fn expand(&self, argument: &OsStr) -> Outcome<Expanded> {
+    /// Returns the addresses that an argument means to HDFS.
+    pub async fn meant_in_hdfs(&self, argument: &OsStr) -> Outcome<Vec<OsString>> {
+        Ok(match self.expand(argument, Stars::OneLevel).await? {
+            Expanded::Itself => vec![argument.to_owned()],
+            Expanded::Matches(found) => found,
+        })
+    }
+
+    async fn expand(&self, argument: &OsStr, stars: Stars) -> Outcome<Expanded> {
         let Ok(typed) = Address::parse(argument) else {
             return Ok(Expanded::Itself); // the command that uses it reports the error
         };
@@ -88,9 +96,14 @@ impl Call {
             let what = format!("bad pattern `{typed}`");
             return Err(Failure::usage(what, glob::BEYOND_ASCII, advice));
         }
-        // As in a shell, an invalid pattern is a name, with all its brackets.
-        let Ok(pattern) = Pattern::parse(&typed.path) else {
-            return Ok(Expanded::Itself);
+        let patterns = match Pattern::parse_all(&typed.path, stars) {
+            Ok(patterns) => patterns,
+            Err(why) if why == glob::TOO_MANY_ALTERNATIVES => {
+                let what = format!("bad pattern `{typed}`");
+                return Err(Failure::usage(what, why, "Use several commands"));
+            }
+            // As in a shell, an invalid pattern is a name, with all its brackets.
+            Err(_) => return Ok(Expanded::Itself),
         };
         let lsn = place.fs.resolve(place.when).await?.lsn;
         let timed = typed.moment.or(self.options.at);
@@ -108,10 +121,12 @@ impl Call {
             };
             OsString::from_vec(path.to_bytes())
         };
-        if let Some(path) = pattern.literal() {
+        if let [pattern] = &patterns[..]
+            && let Some(path) = pattern.literal()
+        {
             return Ok(Expanded::Matches(vec![argument(path)]));
         }
-        let found = matches(&place.pinned(lsn), &pattern).await?;
+        let found = matches(&place.pinned(lsn), &patterns).await?;
         if found.is_empty() {
             let what = format!("nothing matches {typed}");
             let advice = "Check the pattern and the moment; write \\* for a literal *";
@@ -150,20 +165,23 @@ struct Search<'a> {
 }
 
 /// Returns the matching paths, in the order of their bytes.
-async fn matches(place: &ResolvedAddress, pattern: &Pattern) -> Outcome<BTreeSet<Vec<u8>>> {
+async fn matches(place: &ResolvedAddress, patterns: &[Pattern]) -> Outcome<BTreeSet<Vec<u8>>> {
     let mut search = Search {
         place,
-        parts: &pattern.parts,
-        todo: vec![(Vec::new(), 0)],
+        parts: &[],
+        todo: Vec::new(),
         found: BTreeSet::new(),
     };
-    while let Some((path, at)) = search.todo.pop() {
-        search.step(path, at).await?;
-        if search.found.len() > MATCHES_MAX {
-            let what = format!("too many names match {}", place.typed);
-            let why = format!("a pattern can match at most {MATCHES_MAX} entries here");
-            let advice = "Use dfsctl find, which has no such limit";
-            return Err(Failure::usage(what, why, advice));
+    for pattern in patterns {
+        (search.parts, search.todo) = (&pattern.parts, vec![(Vec::new(), 0)]);
+        while let Some((path, at)) = search.todo.pop() {
+            search.step(path, at).await?;
+            if search.found.len() > MATCHES_MAX {
+                let what = format!("too many names match {}", place.typed);
+                let why = format!("a pattern can match at most {MATCHES_MAX} entries here");
+                let advice = "Use dfsctl find, which has no such limit";
+                return Err(Failure::usage(what, why, advice));
+            }
         }
     }
     Ok(search.found)

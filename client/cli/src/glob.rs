@@ -29,6 +29,17 @@ pub struct Pattern {
     pub parts: Vec<Part>,
 }
 
+/// The meaning of `**`.
+#[derive(Clone, Copy, Debug)]
+pub enum Stars {
+    AnyDepth,
+    /// As in HDFS.
+    OneLevel,
+}
+
+const ALTERNATIVES_MAX: usize = 10_000;
+pub(crate) const TOO_MANY_ALTERNATIVES: &str = "its braces make more than 10,000 paths";
+
 /// The single bytes of `ä` would also match parts of other letters.
 pub(crate) const BEYOND_ASCII: &str =
     "[…] matches one byte, and a character outside of ASCII has several";
@@ -46,6 +57,31 @@ impl Pattern {
         // `**/**` is `**`.
         parts.dedup_by(|a, b| matches!((a, b), (Part::AnyDepth, Part::AnyDepth)));
         Ok(Pattern { parts })
+    }
+
+    /// Does the same for a path whose braces may have several names, as in `{2026/12,2027/01}`. Each of them gets a pattern.
+    pub fn parse_all(path: &[u8], stars: Stars) -> Result<Vec<Pattern>, String> {
+        let (mut left, mut all) = (vec![path.to_vec()], Vec::new());
+        let has_braces = without_braces(path).is_some();
+        while let Some(path) = left.pop() {
+            if let Some(paths) = without_braces(&path) {
+                left.extend(paths.into_iter().rev());
+            } else {
+                let names = path.split(|b| *b == b'/').map(|name| match (name, stars) {
+                    (b"**", Stars::OneLevel) => b"*",
+                    _ => name,
+                });
+                let names = Vec::from_iter(names);
+                // `/a/{b/c,$UNSET}` must not mean `/a`.
+                if !names.iter().any(|name| matches!(*name, b"" | b"." | b"..")) || !has_braces {
+                    all.push(Pattern::parse(&names.join(&b'/'))?);
+                }
+            }
+            if all.len() + left.len() > ALTERNATIVES_MAX {
+                return Err(TOO_MANY_ALTERNATIVES.into());
+            }
+        }
+        Ok(all)
     }
 
     /// Returns the path if every wildcard in it was quoted.
@@ -123,6 +159,29 @@ pub(crate) fn class_beyond_ascii(pattern: &[u8]) -> bool {
     false
 }
 
+/// Returns a path for each text in the first braces that have several texts and a `/`.
+fn without_braces(path: &[u8]) -> Option<Vec<Vec<u8>>> {
+    let (mut depth, mut marks) = (0, Vec::new());
+    let mut bytes = path.iter().enumerate();
+    while let Some((at, byte)) = bytes.next() {
+        match (byte, depth) {
+            (b'\\', _) => drop(bytes.next()),
+            (b'{', 0) => (depth, marks) = (1, vec![at]),
+            (b'{', _) => depth += 1,
+            (b',', 1) => marks.push(at),
+            (b'}', 1) if path[marks[0]..at].contains(&b'/') && marks.len() > 1 => {
+                marks.push(at);
+                let (before, after) = (&path[..marks[0]], &path[at + 1..]);
+                let texts = marks.array_windows().map(|[from, to]| &path[from + 1..*to]);
+                return Some(texts.map(|text| [before, text, after].concat()).collect());
+            }
+            (b'}', 1..) => depth -= 1,
+            _ => {}
+        }
+    }
+    None
+}
+
 fn parse_part(part: &[u8]) -> Result<Part, String> {
     if part == b"**" {
         return Ok(Part::AnyDepth);
@@ -132,12 +191,8 @@ fn parse_part(part: &[u8]) -> Result<Part, String> {
     }
     let text =
         std::str::from_utf8(part).map_err(|_| "a pattern must be valid UTF-8".to_string())?;
-    let found = matcher(text).map_err(|why| match part.contains(&b'{') {
-        true => format!("{why} (braces hold names, no /)"),
-        false => why,
-    })?;
     Ok(Part::Pattern(Names {
-        matcher: found,
+        matcher: matcher(text)?,
         prefix: prefix(part),
     }))
 }
@@ -252,5 +307,20 @@ mod tests {
         }
         let any = Pattern::parse(b"**/**/a*").expect("a pattern");
         assert_eq!(any.parts.len(), 2);
+    }
+
+    #[test]
+    fn braces_with_several_names_give_several_patterns() {
+        let paths = |text: &str| {
+            let all = Pattern::parse_all(text.as_bytes(), Stars::AnyDepth).expect(text);
+            let paths = all.iter().map(|it| it.literal().unwrap_or(b"*".into()));
+            String::from_utf8(Vec::from_iter(paths).join(&b' ')).expect("text")
+        };
+        assert_eq!(paths("l/{a/b,c}/d"), "l/a/b/d l/c/d");
+        assert_eq!(paths("{a/{b/c,d},e}{,/f}"), "a/b/c a/b/c/f a/d a/d/f e e/f");
+        assert_eq!(paths("{a,b}/\\{c/d,e}"), "*");
+        assert_eq!(paths("p/{a/b,,.,c/}"), "p/a/b");
+        let many = "{a/,b/}".repeat(20);
+        assert!(Pattern::parse_all(many.as_bytes(), Stars::AnyDepth).is_err());
     }
 }

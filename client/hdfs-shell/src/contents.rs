@@ -6,16 +6,14 @@ use super::names::{Target, one, several, target};
 use super::unpacked::unpacked;
 use super::words::{Words, not_enough};
 use super::{
-    Complaint, Path, ShellResult, action, complain, complaint, generic, go_on, resolve, uri,
+    Complaint, Path, ShellResult, action, complain, complaint, generic, go_on, look, resolve, uri,
 };
 use dfs_cli::call::Call;
 use dfs_cli::failure::Failure;
 use dfs_cli::quote;
 use dfs_file_commands::local::{self, Local};
 use dfs_file_commands::transfer::{skipped, unset_failure};
-use dfs_fs::{
-    AppendOptions, Code, Entry, Refusal, Subject, WriteOptions, is_unfinished, source_of,
-};
+use dfs_fs::{AppendOptions, Code, Kind, Refusal, Subject, WriteOptions, is_unfinished, source_of};
 use dfs_transfer::{Skip, Summary, TransferOptions, make_durable};
 use futures::TryStreamExt;
 use std::ffi::{OsStr, OsString};
@@ -348,14 +346,22 @@ async fn merge(
 }
 
 async fn parts(location: Location) -> ShellResult<Vec<Location>> {
-    let (location, entry) = location.pinned().await?;
+    let (location, entry) = location.followed().await?.0.pinned().await?;
     if !entry.is_directory() {
-        return Ok(vec![location]);
+        return Ok(vec![location.file().await?.0]);
     }
-    let entries = location.list().await?;
-    let is_whole = |entry: &&Entry| entry.is_file() && !is_unfinished(&entry.name);
-    let files = entries.iter().filter(is_whole);
-    files.map(|entry| location.join(entry)).collect()
+    let mut files = Vec::new();
+    for entry in location.list().await? {
+        let part = location.join(&entry)?;
+        let is_file = match entry.kind {
+            Kind::Symlink => look::found(&part).await?.is_some_and(|it| it.is_file()),
+            _ => entry.is_file(),
+        };
+        if is_file && !is_unfinished(&entry.name) {
+            files.push(part);
+        }
+    }
+    Ok(files)
 }
 
 pub(super) async fn append(call: &Call, mut words: Words) -> ShellResult {
@@ -367,7 +373,13 @@ pub(super) async fn append(call: &Call, mut words: Words) -> ShellResult {
     for source in &sources {
         let local = uri::local(source)?;
         if let Local::Path(path) = &local {
-            std::fs::metadata(path).map_err(|e| not_there(source, &e))?;
+            let found = std::fs::metadata(path).map_err(|e| not_there(source, &e))?;
+            if found.is_dir() {
+                return Err(Complaint::of(format!(
+                    "`{}': Is a directory",
+                    local.shown()
+                )));
+            }
         }
         let missing = std::mem::take(&mut missing);
         let append = async {

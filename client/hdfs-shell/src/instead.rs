@@ -5,6 +5,10 @@ const INSTEAD: &[(&str, &str)] = &[
         "balancer",
         "Use dfsctl balance: it shows how full the disks are, and which files move",
     ),
+    (
+        "concat",
+        "Use dfsctl cat /a /b | dfsctl append - /target, and then remove the sources",
+    ),
     ("createSnapshot", "Use dfsctl snapshot create /a NAME"),
     ("deleteSnapshot", "Use dfsctl snapshot delete NAME"),
     (

@@ -197,6 +197,23 @@ impl Path {
         seen.map_err(self.refused())
     }
 
+    /// Like `stat`, but for a symlink it returns the entry to which that leads, if there is one.
+    async fn followed(&self) -> ShellResult<(Path, dfs_fs::Seen<dfs_fs::Entry>)> {
+        let (mut path, seen) = (self.clone(), self.stat().await?);
+        if seen.kind != dfs_fs::Kind::Symlink {
+            return Ok((path, seen));
+        }
+        let place = &self.place;
+        match place.fs.follow_links(&place.at, place.when).await {
+            Ok((end, seen)) => {
+                path.place = place.elsewhere(end.path())?;
+                Ok((path, seen))
+            }
+            Err(it) if matches!(it.code(), Code::NotFound | Code::WrongKind) => Ok((path, seen)),
+            Err(refusal) => Err(complaint(&self.shown, &refusal)),
+        }
+    }
+
     async fn find(&self) -> ShellResult<Option<dfs_fs::Entry>> {
         let found = self.place.fs.find(&self.place.at, self.place.when).await;
         Ok(found.map_err(self.refused())?.map(|seen| seen.value))

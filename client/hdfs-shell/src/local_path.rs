@@ -10,6 +10,7 @@ use dfs_env::Env;
 use dfs_file_commands::local;
 use dfs_fs::{Entry, Kind, Usage};
 use futures::stream::{self, StreamExt};
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read, Seek, SeekFrom};
@@ -45,17 +46,22 @@ pub(super) async fn meant(call: &Call, word: &[u8], path: PathBuf) -> ShellResul
         .split(|b| *b == b'/')
         .filter(|n| !n.is_empty())
         .collect();
-    let pattern = match call.options.literal || !glob::is_pattern(bytes) || path.exists() {
+    let patterns = match call.options.literal || !glob::is_pattern(bytes) || path.exists() {
         true => None,
         // As in a shell, an invalid pattern is a name, with all its brackets.
-        false => Pattern::parse(&names.join(&b'/')).ok(),
+        false => Pattern::parse_all(&names.join(&b'/'), glob::Stars::OneLevel).ok(),
     };
-    let Some(pattern) = pattern else {
+    let Some(patterns) = patterns else {
         return Ok(vec![here(shown, path)]);
     };
-    let found = match pattern.literal() {
-        Some(literal) => vec![Path::new("/").join(OsStr::from_bytes(&literal))],
-        None => call.env.blocking(move || matches(&pattern)).await,
+    let only = patterns.first().filter(|_| patterns.len() == 1);
+    let found: BTreeSet<PathBuf> = match only.and_then(Pattern::literal) {
+        Some(literal) => [Path::new("/").join(OsStr::from_bytes(&literal))].into(),
+        None => {
+            call.env
+                .blocking(move || patterns.iter().flat_map(matches).collect())
+                .await
+        }
     };
     if found.is_empty() {
         return Err(Complaint::absent(&shown));

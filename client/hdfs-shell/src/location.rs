@@ -49,6 +49,15 @@ impl Location {
         }
     }
 
+    /// Like `stat`, but for a symlink it returns the entry to which that leads. A local one must lead somewhere.
+    pub(super) async fn followed(self) -> ShellResult<(Location, Entry)> {
+        let Location::Cluster(path) = self else {
+            return self.pinned().await;
+        };
+        let (path, seen) = path.followed().await?;
+        Ok((Location::Cluster(path), seen.value))
+    }
+
     /// Returns the names with which owners are shown here.
     pub(super) async fn names(&self, call: &Call) -> ShellResult<Arc<Names>> {
         match self {

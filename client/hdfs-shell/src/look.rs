@@ -106,13 +106,16 @@ pub(super) async fn test(call: &Call, mut words: Words) -> ShellResult {
 
 /// # Errors
 /// If the question could not be answered. That must not count as a `no`.
-async fn found(location: &Location) -> ShellResult<Option<Entry>> {
+pub(super) async fn found(location: &Location) -> ShellResult<Option<Entry>> {
     let path = match location {
         Location::Cluster(path) => path,
         Location::Local(here) => return here.find().await,
     };
     let found = path.place.fs.find(&path.place.at, path.place.when).await;
     match found {
+        Ok(Some(seen)) if seen.kind == dfs_fs::Kind::Symlink => {
+            Ok(Some(path.followed().await?.1.value))
+        }
         Ok(seen) => Ok(seen.map(|seen| seen.value)),
         // A file is in the place of a directory, so nothing is below it.
         Err(refusal) if matches!(refusal.code(), Code::NotFound | Code::WrongKind) => Ok(None),
@@ -138,7 +141,7 @@ pub(super) async fn checksum(call: &Call, mut words: Words) -> ShellResult {
     words.options(&[])?;
     let paths = words.paths()?;
     resolve::each(call, "checksum", &paths, |path| async move {
-        let entry = path.stat().await?;
+        let (path, entry) = path.followed().await?;
         if !entry.is_file() {
             return Err(Complaint::of(format!("`{}': Is a directory", path.shown)));
         }

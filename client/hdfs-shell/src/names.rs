@@ -4,7 +4,7 @@ use super::contents::{get_all, put_one};
 use super::copy_into::{CopyFlags, Transfer, copy_into};
 use super::location::Location;
 use super::words::Words;
-use super::{Complaint, Path, ShellResult, action, complain, go_on, print, resolve, uri};
+use super::{Complaint, Path, ShellResult, action, complain, go_on, resolve, uri};
 use dfs_cli::ask;
 use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::figures::parse_bytes;
@@ -18,6 +18,7 @@ use dfs_file_commands::mode::Mode;
 use dfs_file_commands::safeguard::Copies;
 use dfs_fs::{AttrChange, Entry, When};
 use futures::lock::Mutex;
+use std::cell::Cell;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 
@@ -27,14 +28,14 @@ const ASK_ABOVE_ENTRIES: u64 = 100;
 pub(super) async fn mkdir(call: &Call, mut words: Words) -> ShellResult {
     let options = words.options(&["p"])?;
     let parents = !options.is_empty();
-    let paths = words.paths()?;
+    let (paths, is_first) = (words.paths()?, &Cell::new(true));
     resolve::each(call, "mkdir", &paths, |path| async move {
-        make(call, &path, parents).await
+        make(call, &path, parents, is_first).await
     })
     .await
 }
 
-async fn make(call: &Call, path: &Path, parents: bool) -> ShellResult {
+async fn make(call: &Call, path: &Path, parents: bool, is_first: &Cell<bool>) -> ShellResult {
     match path.find().await? {
         Some(there) if !there.is_directory() => Err(Complaint::no_directory(&path.shown)),
         Some(_) if parents => Ok(()),
@@ -44,7 +45,14 @@ async fn make(call: &Call, path: &Path, parents: bool) -> ShellResult {
                 let made = path.place.fs.mkdir(&path.place.at, None, parents).await;
                 made.map(drop).map_err(path.refused())
             };
-            action::carry_out(call, &path.place, format!("made {}", path.shown), made).await
+            action::plan_first_or_carry_out(
+                call,
+                is_first,
+                &path.place,
+                format!("made {}", path.shown),
+                made,
+            )
+            .await
         }
     }
 }
@@ -95,14 +103,15 @@ async fn remove(call: &Call, path: &Path, removal: Removal) -> ShellResult {
         return Err(Complaint::of(format!("`{}': Is a directory", path.shown)));
     }
     let remove = async {
-        if safely && is_directory && !call.options.yes {
+        if safely && is_directory && !call.options.yes && !call.options.dry_run {
             confirm(path).await?;
         }
         let removed = path.place.fs.remove(&path.place.at, recursive).await;
         removed.map_err(path.refused())?;
-        print(call, &format!("Deleted {}", path.shown))
+        action::confirm(call, &format!("Deleted {}", path.shown))
     };
-    let removing = action::carry_out(call, &path.place, format!("removed {}", path.shown), remove);
+    let removing =
+        action::plan_or_carry_out(call, &path.place, format!("removed {}", path.shown), remove);
     warn_after(call, &path.place, is_directory, Box::pin(removing)).await
 }
 
@@ -124,7 +133,7 @@ async fn confirm(path: &Path) -> ShellResult {
 pub(super) async fn rmdir(call: &Call, mut words: Words) -> ShellResult {
     const IGNORE: &str = "-ignore-fail-on-non-empty";
     let ignore = !words.options(&[IGNORE])?.is_empty();
-    let paths = words.paths()?;
+    let (paths, is_first) = (words.paths()?, &Cell::new(true));
     resolve::each(call, "rmdir", &paths, |path| async move {
         let seen = path.stat().await?;
         if !seen.is_directory() {
@@ -140,8 +149,13 @@ pub(super) async fn rmdir(call: &Call, mut words: Words) -> ShellResult {
             let removed = path.place.fs.remove(&path.place.at, false).await;
             removed.map(drop).map_err(path.refused())
         };
-        let removing =
-            action::carry_out(call, &path.place, format!("removed {}", path.shown), remove);
+        let removing = action::plan_first_or_carry_out(
+            call,
+            is_first,
+            &path.place,
+            format!("removed {}", path.shown),
+            remove,
+        );
         warn_after(call, &path.place, true, Box::pin(removing)).await
     })
     .await
@@ -189,7 +203,16 @@ pub(super) async fn target(call: &Call, word: &OsString, several: bool) -> Shell
     let must_be_directory = several || path.place.typed.directory;
     let is_directory = match path.find().await? {
         Some(entry) if entry.is_directory() => true,
-        Some(_) if must_be_directory => return Err(Complaint::no_directory(&path.shown)),
+        Some(_) if must_be_directory => {
+            let (path, seen) = path.followed().await?;
+            if !seen.is_directory() {
+                return Err(Complaint::no_directory(&path.shown));
+            }
+            return Ok(Target {
+                path,
+                is_directory: true,
+            });
+        }
         None if must_be_directory => return Err(Complaint::absent(&path.shown)),
         _ => false,
     };
@@ -223,7 +246,7 @@ pub(super) async fn mv(call: &Call, mut words: Words) -> ShellResult {
             moved.map(drop).map_err(to.refused())
         };
         let moved = format!("moved {} to {}", from.shown, to.shown);
-        let moving = action::carry_out(call, &from.place, moved, rename);
+        let moving = action::plan_or_carry_out(call, &from.place, moved, rename);
         warn_after(call, &from.place, is_directory, Box::pin(moving)).await
     })
     .await
@@ -270,7 +293,7 @@ async fn copy(
 ) -> ShellResult {
     let to = target.path_of(from.place.at.name().unwrap_or_default())?;
     refuse_two_clusters(call, &from, &to).await?;
-    let seen = from.stat().await?;
+    let (from, seen) = from.followed().await?;
     if seen.is_directory() && is_inside(&to.place, &from.place).await? {
         let why = format!(
             "Cannot copy a directory to its subdirectory: `{}'",
@@ -294,7 +317,7 @@ pub(super) async fn truncate(call: &Call, mut words: Words) -> ShellResult {
     let length = parse_bytes(&words.argument()?).map_err(Complaint::usage)?;
     let paths = words.paths()?;
     resolve::each(call, "truncate", &paths, |path| async move {
-        let (size, shown) = (path.stat().await?.size, &path.shown);
+        let (size, shown) = (path.followed().await?.1.size, &path.shown);
         if length > size {
             let why = "Cannot truncate to a larger file size. Current size:";
             let why = format!("{why} {size}, truncate size: {length}.");
@@ -303,9 +326,9 @@ pub(super) async fn truncate(call: &Call, mut words: Words) -> ShellResult {
         let cut = async {
             let cut = path.place.fs.truncate(&path.place.at, length).await;
             cut.map_err(path.refused())?;
-            print(call, &format!("Truncated {shown} to length: {length}"))
+            action::confirm(call, &format!("Truncated {shown} to length: {length}"))
         };
-        action::carry_out(
+        action::plan_or_carry_out(
             call,
             &path.place,
             format!("truncated {shown} to length: {length}"),
@@ -374,7 +397,11 @@ pub(super) async fn change(call: &Call, name: &str, mut words: Words) -> ShellRe
         false => (Below::Nothing, ""),
     };
     resolve::each(call, name, &paths, |path| async move {
-        let seen = path.stat().await?;
+        // As in the shell, `-chown -R` of a link gives nobody the tree to which it leads.
+        let (path, seen) = match change {
+            Change::Owner(_) if recursive => (path.clone(), path.stat().await?),
+            _ => path.followed().await?,
+        };
         let owner = change.ids(call, &path).await?;
         let wanted = |entry: &Entry| change.of(entry, owner);
         let set = async {

@@ -42,7 +42,7 @@ async fn locations_at(call: &Call, word: &OsString, moment: &str) -> ShellResult
     argument.push(moment);
     // An unknown cluster or profile must not be reported as a missing file.
     call.place(&argument).await?;
-    let meant = call.meant(std::slice::from_ref(&argument)).await;
+    let meant = call.meant_in_hdfs(&argument).await;
     let meant = match meant {
         Err(failure) if failure.exit == Exit::NotFound => {
             return Err(Complaint::absent(&shown));

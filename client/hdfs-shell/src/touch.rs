@@ -88,7 +88,7 @@ async fn touch_one(call: &Call, path: &Path, times: Times, create: bool) -> Shel
                     made => made.map(drop).map_err(path.refused()),
                 }
             };
-            action::carry_out(call, &path.place, format!("made {shown}"), make).await?;
+            action::plan_or_carry_out(call, &path.place, format!("made {shown}"), make).await?;
             Ok(())
         }
     }
