@@ -4,8 +4,8 @@
 groups:
   - name: dfs-shared
     rules:
-      # 1 if there is a leading sequencer and a primary materializer, otherwise 0. A mirror has no primary. Absent until all
-      # targets were scraped once, or each start of Prometheus would count as an outage.
+      # 1 if there is a leading sequencer and a primary materializer, otherwise 0. A mirror has no primary. Absent until a
+      # target is scraped again, so that all had their turn. Otherwise each start of Prometheus would count as an outage.
       - record: dfs:serving:bool
         expr: ((sum(dfs_sequencer_role{role="leader"}) or vector(0)) >= bool 1) * ((max(dfs_mirror_active) > 0 or sum(dfs_materializer_role{role="primary"}) or vector(0)) >= bool 1) and on() max(count_over_time(up{job="dfs"}[5m])) > 1
       # The share of requests to materializers that did not fail because of the cluster; 1 if there were no requests.

@@ -145,6 +145,15 @@ impl v1::ConversionBegun {
         subject(self) == subject(earlier)
     }
 
+    /// The value of `modified_before_ns` that asks to [raise](Self::raises) the redundancy. No file is that old, so an older
+    /// primary changes nothing.
+    pub const RAISE: i64 = i64::MIN;
+
+    /// Returns whether the job is for all needed extents that survive fewer lost units than they are to.
+    pub fn raises(&self) -> bool {
+        self.modified_before_ns == Some(Self::RAISE)
+    }
+
     /// Returns the kind of job that this record begins.
     pub fn job(&self) -> Kind {
         match self.merges {
@@ -302,7 +311,7 @@ impl v1::KeptExtents {
             extents => format!("{extents} extents kept their"),
         };
         format!(
-            "{what} redundancy, because other files share these bytes, or their files were renamed; see dfsctl setrep --help"
+            "{what} redundancy, because other files share these bytes, their files were renamed, or they are lost; see dfsctl setrep --help"
         )
     }
 }

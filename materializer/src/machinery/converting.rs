@@ -194,9 +194,18 @@ impl Converting {
     /// the pause that has to follow.
     async fn round(&mut self, mut search: Arc<Search>) -> Result<Duration, Refusal> {
         let (lsn, redundancy) = (search.begun_lsn, search.begun.redundancy);
-        let (mut total, mut done, mut searched) = (0, 0, Duration::ZERO);
-        let (mut left, mut failed) = (BTreeSet::new(), None);
-        let (mut staying, mut has_moved) = (0, false);
+        // A search for extents that are less safe does not see those that have moved.
+        let moved = if search.begun.raises() {
+            self.progress.done_bytes
+        } else {
+            0
+        };
+        let mut round = Round {
+            total: moved,
+            done: moved,
+            ..Round::default()
+        };
+        let mut searched = Duration::ZERO;
         while file_jobs::goes_on(&self.hub, lsn).await? {
             let begun = self.hub.env.now();
             let step = look(&self.hub, move |read| {
@@ -206,38 +215,34 @@ impl Converting {
             let (goes_on, found, groups) = step.await?;
             search = goes_on;
             searched += SEARCH_STEP_MAX.min(self.hub.env.now() - begun);
-            total += found.total_bytes;
-            done += found.done_bytes;
+            round.total += found.total_bytes;
+            round.done += found.done_bytes;
             for (id, extents) in by_groups(found.extents) {
                 let group = groups.iter().find(|group| group.group == id);
-                // Nobody can store an earlier version again, so the conversion does not wait for a lost one.
-                if found.is_of_history && group.is_none_or(|it| is_lost(it, &self.hub.members())) {
-                    continue;
-                }
-                let Some(from) = group.filter(|group| group.frozen) else {
-                    left.insert(id);
-                    continue;
-                };
-                let extents: Vec<Convertible> = extents.into_values().collect();
-                for extents in extents.chunks(EXTENTS_PER_MOVE) {
-                    if !file_jobs::goes_on(&self.hub, lsn).await? {
+                if search.begun.raises() && group.is_none_or(|it| is_lost(it, &self.hub.members()))
+                {
+                    round.lost += extents.len() as u64;
+                } else if let Some(from) = group.filter(|group| group.frozen) {
+                    let extents = Vec::from_iter(extents.into_values());
+                    if !self.move_out(&search, from, &extents, &mut round).await? {
                         return Ok(Duration::ZERO);
                     }
-                    match self.convert(&search, from, extents).await {
-                        Ok(0) => staying += extents.len() as u64,
-                        Ok(bytes) => (done, has_moved) = (done + bytes, true),
-                        Err(it) if found.is_of_history && is_gone(&it) => {
-                            staying += extents.len() as u64
-                        }
-                        Err(refusal) => failed = Some(refusal),
-                    }
-                    self.progress.done_bytes = done.max(self.progress.done_bytes);
-                    self.show();
+                } else {
+                    round.left.insert(id);
                 }
             }
             if !found.is_last {
                 continue;
             }
+            let Round {
+                total,
+                done,
+                left,
+                failed,
+                staying,
+                lost,
+                has_moved,
+            } = round;
             let is_idle = !has_moved && left.is_empty() && failed.is_none();
             self.stalled = if is_idle { self.stalled + 1 } else { 0 };
             (self.left, self.progress.total_bytes) = (left, total);
@@ -249,13 +254,53 @@ impl Converting {
                 missing.unwrap_or_else(|| another_attempt(refusal))
             });
             if is_idle && (staying == 0 || self.stalled >= STALLED_MAX) {
-                self.report_kept(lsn, found.kept_extents + staying);
+                self.report_kept(lsn, found.kept_extents + staying + lost);
                 self.end(lsn).await?;
             }
             let least = if failed.is_some() { AGAIN } else { EVERY };
             return Ok(least.max(Rest::SEARCH.after(searched)));
         }
         Ok(Duration::ZERO)
+    }
+
+    /// Moves extents out of a frozen group. Returns false if the conversion must not go on.
+    async fn move_out(
+        &mut self,
+        search: &Arc<Search>,
+        from: &v1::Group,
+        extents: &[Convertible],
+        round: &mut Round,
+    ) -> Result<bool, Refusal> {
+        for extents in extents.chunks(EXTENTS_PER_MOVE) {
+            if !file_jobs::goes_on(&self.hub, search.begun_lsn).await? {
+                return Ok(false);
+            }
+            let away = units_away(from, &self.hub.members());
+            // Nobody can store an earlier version again, so a job that includes them does not wait for lost ones.
+            let is_gone = |it: &Refusal| it.is_data_loss() || it.code() == Code::Absent;
+            match self.convert(search, from, extents).await {
+                Ok(0) => round.staying += extents.len() as u64,
+                Ok(bytes) => (round.done, round.has_moved) = (round.done + bytes, true),
+                Err(refusal)
+                    if !away.is_empty()
+                        && (is_gone(&refusal) || refusal.code() == Code::Unavailable) =>
+                {
+                    let why = format!(
+                        "{}, and the units {away:?} of its group are away",
+                        refusal.get().why
+                    );
+                    round.failed = Some(Refusal::new(Code::Unavailable, &refusal.get().what, why));
+                }
+                Err(it) if search.begun.raises() && is_gone(&it) => {
+                    round.staying += extents.len() as u64
+                }
+                Err(refusal) => round.failed = Some(refusal),
+            }
+            self.progress.done_bytes = round.done.max(self.progress.done_bytes);
+            self.progress.total_bytes = round.total.max(self.progress.total_bytes);
+            self.show();
+        }
+        Ok(true)
     }
 
     /// Publishes how many extents keep their redundancy. A command that sees the end of the conversion must find this.
@@ -423,6 +468,21 @@ impl Converting {
     }
 }
 
+/// The results of one search so far.
+#[derive(Default)]
+struct Round {
+    /// The bytes that were found, and the part of them that has the redundancy.
+    total: u64,
+    done: u64,
+    /// The groups that are not frozen yet.
+    left: BTreeSet<u64>,
+    failed: Option<Refusal>,
+    /// The extents that a later search may still move, and those of lost groups.
+    staying: u64,
+    lost: u64,
+    has_moved: bool,
+}
+
 #[derive(Default)]
 struct Next {
     /// The oldest conversion, with its LSN.
@@ -454,20 +514,25 @@ fn by_groups(extents: Vec<Convertible>) -> BTreeMap<u64, BTreeMap<ExtentKey, Con
     groups
 }
 
-/// Returns whether so many units of the group were given up that the others cannot read it.
-fn is_lost(group: &v1::Group, members: &v1::Members) -> bool {
+/// Returns the units of a group that were not given up.
+fn remaining<'a>(
+    group: &'a v1::Group,
+    members: &'a v1::Members,
+) -> impl Iterator<Item = &'a v1::UnitRef> {
     let units = members
         .units
         .iter()
         .filter(|it| it.state() != v1::UnitState::Dead);
-    units
-        .filter(|it| group.unit_ids.contains(&it.unit_id))
-        .count()
-        < group.to_read()
+    units.filter(|it| group.unit_ids.contains(&it.unit_id))
 }
 
-fn is_gone(refusal: &Refusal) -> bool {
-    refusal.is_data_loss() || refusal.code() == Code::NotFound
+fn is_lost(group: &v1::Group, members: &v1::Members) -> bool {
+    remaining(group, members).count() < group.to_read()
+}
+
+fn units_away(group: &v1::Group, members: &v1::Members) -> Vec<u64> {
+    let away = remaining(group, members).filter(|it| !it.live);
+    away.map(|it| it.unit_id).collect()
 }
 
 /// Chooses a complete group, so that converted files are spread over all open ones. The choice depends on the first extent. So

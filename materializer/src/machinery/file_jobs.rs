@@ -40,6 +40,7 @@ pub(crate) fn tell(
         let known = known.get(&lsn).cloned().unwrap_or_default();
         list.push(v1::Conversion {
             lsn,
+            raises: begun.raises(),
             path: begun.path,
             redundancy: begun.redundancy,
             done_bytes: known.done_bytes,

@@ -69,8 +69,6 @@ pub(crate) struct Found {
     pub(crate) kept_extents: u64,
     /// The search is over.
     pub(crate) is_last: bool,
-    /// The step has searched the history and the branches.
-    pub(crate) is_of_history: bool,
 }
 
 /// Goes through the files of a conversion. The current content counts. Extents that were first used after the
@@ -81,48 +79,28 @@ pub(crate) struct Search {
     pub(crate) begun: v1::ConversionBegun,
     files: JobFiles,
     sharing: Sharing,
-    /// Some current file has yet to get the redundancy, so the history must wait for a later search.
-    has_found_any: bool,
-    /// Follows the files, if the whole tree becomes safer.
-    history: Option<NamedExtents>,
+    /// Takes the place of the files if the conversion raises the redundancy of everything.
+    all: Option<NamedExtents>,
 }
 
 impl Search {
     pub(crate) fn new(begun_lsn: u64, begun: v1::ConversionBegun, files: JobFiles) -> Search {
+        // A request for the root needs the role `operate`.
+        let is_of_root = (begun.tree, begun.inode) == (0, super::ROOT_INODE);
         Search {
+            all: (begun.raises() && is_of_root).then(NamedExtents::new),
             begun_lsn,
             begun,
             files,
             sharing: Sharing::default(),
-            has_found_any: false,
-            history: None,
         }
     }
 
     /// Searches the next entries and extents.
     pub(crate) fn next(&mut self, read: &Snapshot) -> Result<Found, ViewError> {
-        let mut found = match &mut self.history {
-            Some(history) => of_history(read, history, self.begun_lsn, &self.begun)?,
-            None => self.of_files(read)?,
-        };
-        found.kept_extents = self.sharing.kept_extents();
-        self.has_found_any |= found.extents.iter().any(|it| it.lowered_for.is_none());
-        if found.is_last && !found.is_of_history && self.includes_history(read)? {
-            (self.history, found.is_last) = (Some(NamedExtents::new()), false);
+        if let Some(all) = &mut self.all {
+            return less_safe(read, all, self.begun_lsn, &self.begun);
         }
-        Ok(found)
-    }
-
-    fn includes_history(&self, read: &Snapshot) -> Result<bool, ViewError> {
-        let begun = &self.begun;
-        let is_of_all = (begun.tree, begun.inode) == (0, super::ROOT_INODE)
-            && !begun.only_copies
-            && begun.modified_before_ns.is_none();
-        let gains = |group: &v1::Group| Change::of(group, begun) == Change::Safer;
-        Ok(is_of_all && !self.has_found_any && super::groups(read)?.iter().any(gains))
-    }
-
-    fn of_files(&mut self, read: &Snapshot) -> Result<Found, ViewError> {
         let (mut found, mut judge) = (Found::default(), Judge::new(read, &self.begun));
         let tree = self.files.tree;
         let limit_ns = self.begun.modified_before_ns;
@@ -145,6 +123,7 @@ impl Search {
         for candidate in candidates {
             self.add(read, &users, candidate, &mut found)?;
         }
+        found.kept_extents = self.sharing.kept_extents();
         Ok(found)
     }
 
@@ -221,7 +200,7 @@ impl Search {
 }
 
 /// Finds the next extents that become safer, and that any readable state needs.
-fn of_history(
+fn less_safe(
     read: &Snapshot,
     named: &mut NamedExtents,
     begun_lsn: u64,
@@ -236,7 +215,6 @@ fn of_history(
     let holds = &with_holds(read, safer.keys().copied());
     let mut found = Found {
         is_last: named.is_ended(),
-        is_of_history: true,
         ..Found::default()
     };
     for (id, convertible) in safer {

@@ -186,7 +186,9 @@ async fn set_one(call: &Call, path: &OsStr, policy: &Redundancy, converts: bool)
         lsn,
     })?;
     match converts {
-        true => setrep::convert(call, &place, policy, None).await.map(drop),
+        true => setrep::convert(call, &place, policy, setrep::Files::All)
+            .await
+            .map(drop),
         false => {
             setrep::note_racks(call, &place, policy).await;
             Ok(())

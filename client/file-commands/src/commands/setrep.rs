@@ -1,27 +1,26 @@
 //! `dfsctl setrep`: changes how existing files are stored.
-use dfs_cli::failure::Outcome;
+use dfs_cli::failure::{Failure, Outcome};
 use dfs_cli::moment::microseconds;
 use dfs_cli::wrote::Wrote;
 use dfs_cli::{Call, ResolvedAddress};
 use dfs_cli::{calendar, figures, racks};
 use dfs_fs::v1::redundancy::Rule;
 use dfs_fs::v1::{Conversion, Redundancy, Setting, Settings};
-use dfs_fs::{Refusal, When};
+use dfs_fs::{Address, Refusal, When};
 use dfs_wire::jobs::{Kind, Name};
 use serde_json::json;
 use std::ffi::OsString;
 
 const HELP: &str = "The cluster copies the files in the background, and deletes the old copies afterwards. Readers and writers do not \
-     notice it. Earlier versions get the same redundancy as far as they share their bytes with the file. For /, all \
-     earlier versions, snapshots and branches get it too, if it survives more lost units than theirs. Files of up to 16 KiB \
+     notice it. Earlier versions get the same redundancy as far as they share their bytes with the file. Files of up to 16 KiB \
      are stored in the log, and stay there.\n\nA copy made with `dfsctl cp` shares its bytes with the original. If the new policy \
      survives fewer lost units, bytes that a file outside ADDRESS uses keep their redundancy. Files below a removed directory \
      count until the retention has passed. --wait and `dfsctl job watch job/convert-LSN` say how many extents were kept. To give \
      a copy its own bytes, get it, and put it again with --skip never. Any other policy applies to all files that share the \
-     bytes.\n\nA file that is renamed again and again meanwhile can also keep its redundancy; run the command again for it. So \
-     do damaged bytes of earlier versions.\n\n\
+     bytes.\n\nA file that is renamed again and again meanwhile can also keep its redundancy; run the command again for it.\n\n\
+     --at-least is for a cluster that has grown. It includes all earlier versions, snapshots and branches, and leaves out lost bytes.\n\n\
      dfsctl job list shows the conversion as job/convert-LSN. New files are not affected: dfsctl ec set chooses how they are stored.\n\n\
-     Examples:\n  dfsctl setrep replicated-2 /demo/a.txt\n  dfsctl setrep rs-6-3 /archive\n  dfsctl setrep --older-than 30d rs-6-3 /archive\n  dfsctl setrep --wait 1 /demo";
+     Examples:\n  dfsctl setrep replicated-2 /demo/a.txt\n  dfsctl setrep rs-6-3 /archive\n  dfsctl setrep --older-than 30d rs-6-3 /archive\n  dfsctl setrep --wait 1 /demo\n  dfsctl setrep --at-least 1 /";
 
 #[derive(clap::Args, Debug)]
 #[command(after_help = HELP)]
@@ -32,6 +31,9 @@ pub struct Args {
     /// Convert only cold files: those that were last modified longer ago than this, such as 30d
     #[arg(long, value_name = "DURATION", value_parser = microseconds)]
     older_than: Option<u64>,
+    /// Convert only what survives fewer lost units than POLICY, with its history. ADDRESS must be /
+    #[arg(long, conflicts_with = "older_than")]
+    at_least: bool,
     /// Accepted because HDFS has it: directories are always converted with everything below
     #[arg(short = 'R', hide = true)]
     recursive: bool,
@@ -62,9 +64,18 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
         .older_than
         .map(|us| call.env.wall_us().saturating_sub(us));
     let limit_ns = limit_us.map(|us| i64::try_from(us.saturating_mul(1000)).unwrap_or(i64::MAX));
+    let files = match args.at_least {
+        true => Files::LessSafe,
+        false => limit_ns.map_or(Files::All, Files::ModifiedBefore),
+    };
     let one = async |path| {
         let place = call.target(path).await?;
-        let lsn = convert(call, &place, &args.policy, limit_ns).await?;
+        if args.at_least && place.at != Address::default() {
+            let what = format!("cannot raise the redundancy of {} alone", place.typed);
+            let why = "--at-least is only for the whole cluster";
+            return Err(Failure::usage(what, why, "Name /, or omit --at-least"));
+        }
+        let lsn = convert(call, &place, &args.policy, files).await?;
         if args.wait {
             follow(call, &place, lsn).await?;
         }
@@ -73,30 +84,44 @@ pub(crate) async fn run(call: &Call, args: Args) -> Outcome {
     call.each(&paths, one).await
 }
 
+/// The files that a conversion is for.
+#[derive(Clone, Copy)]
+pub(super) enum Files {
+    All,
+    /// In ns since the epoch.
+    ModifiedBefore(i64),
+    LessSafe,
+}
+
 /// Converts the file, or all files below the directory. Returns the LSN of the request.
 pub(super) async fn convert(
     call: &Call,
     place: &ResolvedAddress,
     policy: &Redundancy,
-    modified_before_ns: Option<i64>,
+    files: Files,
 ) -> Outcome<u64> {
     place.fs.check_redundancy(policy).await?;
-    let begun = match modified_before_ns {
-        Some(limit_ns) => place.fs.convert_cold(&place.at, policy, limit_ns).await?,
-        None => place.fs.convert(&place.at, policy, false).await?,
+    let (fs, mut before, mut only) = (&place.fs, None, String::new());
+    let begun = match files {
+        Files::All => fs.convert(&place.at, policy, false).await?,
+        Files::ModifiedBefore(ns) => {
+            let time = before.insert(calendar::format_signed(ns / 1000));
+            only = format!("  only files modified before {time}");
+            fs.convert_cold(&place.at, policy, ns).await?
+        }
+        Files::LessSafe => {
+            only = "  at least".into();
+            fs.raise_redundancy(policy).await?
+        }
     };
     let lsn = begun.lsn;
-    let before = modified_before_ns.map(|ns| calendar::format_signed(ns / 1000));
-    let only = before
-        .as_ref()
-        .map(|time| format!("  only files modified before {time}"));
     let job = (lsn > 0).then(|| format!("job/{}", Name::numbered(Kind::Convert, lsn)));
     call.wrote(Wrote {
         kind: "RedundancySet",
         did: "set the redundancy of",
         place,
-        more: format!("  {}{}", policy.name(), only.unwrap_or_default()),
-        fields: json!({ "policy": policy.name(), "modified_before": before, "job": job }),
+        more: format!("  {}{only}", policy.name()),
+        fields: json!({ "policy": policy.name(), "modified_before": before, "at_least": matches!(files, Files::LessSafe), "job": job }),
         lsn,
     })?;
     note_pause(call, place, Kind::Convert).await;

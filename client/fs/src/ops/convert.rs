@@ -52,6 +52,16 @@ impl Fs {
         self.mutate(at, mutate::Op::ConvertCold(cold)).await
     }
 
+    /// Asks for this redundancy for all files, earlier versions, snapshots and branches that survive fewer lost units. The
+    /// others stay as they are.
+    pub async fn raise_redundancy(
+        &self,
+        redundancy: &v1::Redundancy,
+    ) -> Result<Committed, Refusal> {
+        let (root, raise) = (Address::default(), v1::ConversionBegun::RAISE);
+        self.convert_cold(&root, redundancy, raise).await
+    }
+
     /// Asks to merge the short extents of a file, or of all files below a directory. A file whose extents are merged gets a
     /// new version with the same bytes and attributes. The answer comes before that, and its LSN identifies the merge.
     pub async fn merge_extents(&self, at: &Address) -> Result<Committed, Refusal> {

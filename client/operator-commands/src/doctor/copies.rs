@@ -31,21 +31,20 @@ pub(crate) fn findings(status: &Status) -> Vec<Finding> {
     });
     let files = are_files_stored_once(status).then(|| {
         let act = format!(
-            "dfsctl config set replication {COPIES}; for existing files and their history: dfsctl setrep {COPIES} /"
+            "dfsctl config set replication {COPIES}; for existing files and their history: dfsctl setrep --at-least {COPIES} /"
         );
         warning("new files are", act)
     });
-    let earlier = only_holder(status).map(|(unit, policy)| {
-        let act = format!(
-            "unless you have chosen that: dfsctl setrep {policy} /; if the warning stays, run dfsctl log snapshot twice"
-        );
+    let earlier = only_holder(status).map(|unit| {
+        // A larger number would also convert files that survive one lost unit, such as those with rs-2-1.
+        let act = "unless you have chosen that: dfsctl setrep --at-least 2 /; if the warning stays, run dfsctl log snapshot twice".into();
         warning(&format!("some files, snapshots or earlier versions on unit/{unit} are"), act)
     });
     log.into_iter().chain(files.or(earlier)).collect()
 }
 
-/// Returns a unit that has the only copy of extents by the rule of their group, and the redundancy of new files.
-fn only_holder(status: &Status) -> Option<(u64, String)> {
+/// Returns a unit that has the only copy of extents by the rule of their group.
+fn only_holder(status: &Status) -> Option<u64> {
     let primary = primary(status)?;
     let is_single = |it: &&v1::Group| it.redundancy.is_some_and(|it| it.rule == ONCE);
     let single = primary
@@ -56,7 +55,7 @@ fn only_holder(status: &Status) -> Option<(u64, String)> {
     let mut units = status.units.iter().map(|(unit, _)| unit);
     let unit =
         units.find(|it| it.last_copy_extents > 0 && single.clone().any(|id| *id == it.unit_id))?;
-    Some((unit.unit_id, primary.settings.as_ref()?.redundancy?.name()))
+    Some(unit.unit_id)
 }
 
 fn primary(status: &Status) -> Option<&v1::MaterializerStatusAnswer> {

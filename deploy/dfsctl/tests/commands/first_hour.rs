@@ -178,13 +178,16 @@ fn a_system_that_gets_three_units_later_can_keep_three_copies() {
     let doctor = || String::from_utf8(system.run(["doctor"]).stdout).expect("text");
     let warns = |said: &String| said.contains("new files are stored once");
     let said = until("did doctor warn", || Some(doctor()).filter(warns));
-    assert!(said.contains("dfsctl setrep 3 /"), "{said}");
+    assert!(said.contains("dfsctl setrep --at-least 3 /"), "{said}");
     system.steps("config set replication 3");
-    let advises = |said: &String| said.contains("dfsctl setrep replicated-3 /");
+    let advises = |said: &String| said.contains("dfsctl setrep --at-least 2 /");
     until("did doctor name the old files", || {
         Some(doctor()).filter(advises)
     });
-    system.steps("setrep --wait replicated-3 /");
+    system.refused(2, ["setrep", "--at-least", "2", "/f"]);
+    system.steps("setrep --at-least 2 /");
+    assert!(system.ok(["job", "list"]).contains("at least replicated-2"));
+    system.steps("setrep --wait --at-least 2 /");
     // The warning also counts the bytes of the snapshot.
     until("did the warning end", || {
         (!doctor().contains("stored once")).then_some(())

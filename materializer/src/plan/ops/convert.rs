@@ -87,4 +87,5 @@ fn includes(job: &v1::ConversionBegun, earlier: &v1::ConversionBegun) -> bool {
     job.redundancy == earlier.redundancy
         && (earlier.only_copies || !job.only_copies)
         && job.modified_before_ns >= earlier.modified_before_ns
+        && (job.raises() || !earlier.raises())
 }

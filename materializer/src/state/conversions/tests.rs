@@ -325,19 +325,21 @@ fn older_builds_and_impossible_policies_are_respected() {
 }
 
 #[test]
-fn a_conversion_of_the_root_goes_on_with_earlier_versions_that_become_safer() {
-    for (at, rule, of_history) in [
-        ("", Rule::Replicated(5), vec![2, 3]),
-        ("d", Rule::Replicated(5), vec![]),
-        ("", Rule::Replicated(1), vec![]),
-    ] {
-        let mut alone = Alone::in_format(FORMAT);
-        alone.act(make("d")).unwrap();
-        file(&mut alone, "d/a", 2..4);
-        file(&mut alone, "d/a", 0..2);
-        alone.act(convert(at, rule)).unwrap();
-        assert!(counters(&search(&alone)).iter().all(|it| *it < 2));
-        move_to(&mut alone, rule, 2);
-        assert_eq!(counters(&search(&alone)), of_history, "/{at} {rule:?}");
-    }
+fn a_raise_finds_all_versions_that_become_safer_and_no_others() {
+    let mut alone = Alone::in_format(FORMAT);
+    alone.act(make("d")).unwrap();
+    file(&mut alone, "d/a", 0..1);
+    file(&mut alone, "d/a", 1..3);
+    file(&mut alone, "d/a", 3..4);
+    move_to(&mut alone, Rule::Replicated(5), 2);
+    let raise = v1::ConvertCold {
+        convert: Some(v1::Convert {
+            path: path(""),
+            redundancy: redundancy(Rule::Replicated(4)),
+            only_copies: false,
+        }),
+        modified_before_ns: v1::ConversionBegun::RAISE,
+    };
+    alone.act(Op::ConvertCold(raise)).unwrap();
+    assert_eq!(counters(&search(&alone)), [2, 3]);
 }

@@ -170,7 +170,8 @@ impl ClusterJobs {
                 let path = quote::shown(&[b"/", &request.path[..]].concat());
                 match request.redundancy {
                     Some(redundancy) => {
-                        format!("files of {path} that become {}", redundancy.name())
+                        let least = if request.raises { "at least " } else { "" };
+                        format!("files of {path} that become {least}{}", redundancy.name())
                     }
                     None => format!("short extents of {path}"),
                 }
