@@ -62,9 +62,10 @@ impl Pattern {
     /// Does the same for a path whose braces may have several names, as in `{2026/12,2027/01}`. Each of them gets a pattern.
     pub fn parse_all(path: &[u8], stars: Stars) -> Result<Vec<Pattern>, String> {
         let (mut left, mut all) = (vec![path.to_vec()], Vec::new());
-        let has_braces = without_braces(path).is_some();
+        let mut count = 1;
         while let Some(path) = left.pop() {
             if let Some(paths) = without_braces(&path) {
+                count += paths.len() - 1;
                 left.extend(paths.into_iter().rev());
             } else {
                 let names = path.split(|b| *b == b'/').map(|name| match (name, stars) {
@@ -73,11 +74,11 @@ impl Pattern {
                 });
                 let names = Vec::from_iter(names);
                 // `/a/{b/c,$UNSET}` must not mean `/a`.
-                if !names.iter().any(|name| matches!(*name, b"" | b"." | b"..")) || !has_braces {
+                if count == 1 || !names.iter().any(|name| matches!(*name, b"" | b"." | b"..")) {
                     all.push(Pattern::parse(&names.join(&b'/'))?);
                 }
             }
-            if all.len() + left.len() > ALTERNATIVES_MAX {
+            if count > ALTERNATIVES_MAX {
                 return Err(TOO_MANY_ALTERNATIVES.into());
             }
         }

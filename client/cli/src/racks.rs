@@ -11,7 +11,7 @@ pub fn name(rack: &str) -> String {
     }
 }
 
-/// What helps against a [`risk`].
+/// The advice for a [`risk`].
 pub const ADVICE: &str = "add log units in other racks, or choose another redundancy";
 
 /// Returns the [`risk`] with its advice.

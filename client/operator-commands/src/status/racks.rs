@@ -4,7 +4,7 @@ use super::problems::log::has_records;
 use dfs_wire::v1;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What the cluster does about [`crowded_log`].
+/// Follows each text of [`crowded_log`].
 pub(crate) const COPIED_SOON: &str = "it is copied in about a minute, if a unit elsewhere has room";
 
 /// LOG-D9: names each rack or process that has all copies of a part of the log, although there are others.
